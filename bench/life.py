@@ -137,7 +137,7 @@ def require_same(first: Life, second: Life) -> None:
 
 def _cost(stack: Stack, *command: str) -> Cost:
     """Run and measure a Pulumi command that must succeed."""
-    api.forget_requests(stack.lab)
+    api.reset_request_counts(stack.lab)
     begin = time.monotonic()
     cpu = _child_cpu_seconds()
     stack.ok(*command)

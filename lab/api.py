@@ -30,7 +30,7 @@ def faults(lab: Lab) -> list[dict[str, Any]]:
     return list(call(lab, "GET", "/_lab/faults").get("faults", []))
 
 
-def plan_fault(lab: Lab, fields: Mapping[str, Any]) -> None:
+def inject_fault(lab: Lab, fields: Mapping[str, Any]) -> None:
     """Injects a fault. The fields are those of the emulator's POST /_lab/faults."""
     call(lab, "POST", "/_lab/faults", fields)
 
@@ -40,7 +40,7 @@ def clear_faults(lab: Lab) -> None:
     call(lab, "DELETE", "/_lab/faults")
 
 
-def forget_requests(lab: Lab) -> None:
+def reset_request_counts(lab: Lab) -> None:
     """Resets the request counters and the rate limit."""
     call(lab, "DELETE", "/_lab/requests")
 

@@ -88,7 +88,7 @@ class Daemon:
             while self.running() is not None and time.monotonic() < deadline:
                 time.sleep(0.05)
             # The session outlives a daemon that was killed: its own children are still in it.
-            for member in procfs.everything():
+            for member in procfs.all_processes():
                 if member.session == process.pid:
                     _signal(member.pid, signal.SIGKILL)
             _reap(process.pid)

@@ -25,7 +25,7 @@ def find(home: Path) -> list[procfs.Process]:
     Args:
         home: PULUMI_HOME of the instance.
     """
-    processes = {process.pid: process for process in procfs.everything()}
+    processes = {process.pid: process for process in procfs.all_processes()}
     return [
         process
         for process in processes.values()

@@ -63,7 +63,7 @@ def find_process(pid: int) -> Process | None:
     )
 
 
-def everything() -> Iterator[Process]:
+def all_processes() -> Iterator[Process]:
     """Yields all processes."""
     for entry in os.listdir(_PROC):
         if entry.isdecimal() and (process := find_process(int(entry))):

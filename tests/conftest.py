@@ -21,7 +21,7 @@ def _new_pulumi_run() -> None:
 
 
 @pytest.fixture(autouse=True)
-def _plain_command(monkeypatch: pytest.MonkeyPatch) -> None:
+def _fixed_command_name(monkeypatch: pytest.MonkeyPatch) -> None:
     """In this process, messages say `oxide` regardless of the working directory."""
     monkeypatch.setattr(own_command, "command", lambda: "oxide")
 

@@ -37,7 +37,9 @@ def running(settings: Settings) -> Iterator[str]:
         thread.join(timeout=5)
 
 
-def ask(method: str, url: str, body: Any = None, token: str = TOKEN) -> tuple[int, Any, Any]:
+def send_request(
+    method: str, url: str, body: Any = None, token: str = TOKEN
+) -> tuple[int, Any, Any]:
     """Send one request, and return the status, decoded JSON (None if empty) and headers."""
     data = None if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
     headers = {"Authorization": f"Bearer {token}"} if token else {}

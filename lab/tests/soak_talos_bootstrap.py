@@ -20,7 +20,16 @@ from tests.lab.helpers.node_lab import (
     eventually,
     refusal,
 )
-from tests.lab.helpers.small_cluster import CP, IDS, WORKER, bootstrap, complains, lab, put, ready
+from tests.lab.helpers.small_cluster import (
+    CP,
+    IDS,
+    WORKER,
+    bootstrap,
+    lab,
+    put,
+    ready,
+    wait_for_logged_reason,
+)
 
 __all__ = ["lab"]
 
@@ -125,6 +134,6 @@ def test_worker_taints_work_at_registration_only(lab: NodeLab, cluster: Cluster)
     patch = {"machine": {"nodeTaints": {"example.org/other": "tests:NoSchedule"}}}
     text = cluster.config("worker", "tainted", register, patch)
     cluster.apply("10.0.1.5", text, "--mode=no-reboot")
-    complains(lab, cluster, 1005, "10.0.1.5", "not allowed to modify taints")
+    wait_for_logged_reason(lab, cluster, 1005, "10.0.1.5", "not allowed to modify taints")
     lab.call("DELETE", "/servers/1005")
     cluster.kubectl("delete", "node", "tainted")

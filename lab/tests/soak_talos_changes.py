@@ -23,10 +23,10 @@ from tests.lab.helpers.small_cluster import (
     IDS,
     NAMES,
     WORKER,
-    complains,
     lab,
     make_cluster,
     ready,
+    wait_for_logged_reason,
 )
 
 __all__ = ["lab"]
@@ -116,7 +116,7 @@ def test_one_forbidden_label_blocks_all_new_labels_of_a_worker(
     patch = {"machine": {"nodeLabels": {forbidden: "", "example.org/zone": "a"}}}
     cluster.apply(WORKER, config_of(cluster, WORKER, patch), "--mode=no-reboot")
     reason = "is not allowed to modify labels: node-role.kubernetes.io/worker"
-    complains(lab, cluster, IDS[WORKER], WORKER, reason)
+    wait_for_logged_reason(lab, cluster, IDS[WORKER], WORKER, reason)
     assert not {forbidden, "example.org/zone"} & set(labels(cluster, WORKER))
     assert re.search(r"HEALTH +OK", cluster.talosctl(WORKER, "service", "kubelet"))
     cluster.apply(CP, config_of(cluster, CP, patch), "--mode=no-reboot")

@@ -16,7 +16,7 @@ from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 from lab.instance import Lab
 from tests.lab.conftest import lab, shared_lab
 from tests.lab.helpers.node_lab import Cluster, eventually
-from tests.support.hetzner_steps import finish, new_network, talos
+from tests.support.hetzner_steps import new_network, talos, wait_for_actions
 
 __all__ = ["lab", "shared_lab"]
 
@@ -68,15 +68,15 @@ def test_a_vip_extra_manifests_and_an_external_cloud_provider_take_effect(
             user_data=user_data,
             **options,
         )
-        finish(created.action, *created.next_actions)
-        finish(created.server.attach_to_network(network, ip=ip))
+        wait_for_actions(created.action, *created.next_actions)
+        wait_for_actions(created.server.attach_to_network(network, ip=ip))
         return created.server
 
     def aliases(server: BoundServer) -> list[str]:
         return list(cloud.servers.get_by_id(server.id).private_net[0].alias_ips)
 
     former = create_server("former", "10.0.0.9")
-    finish(former.change_alias_ips(network, [VIP]))
+    wait_for_actions(former.change_alias_ips(network, [VIP]))
     node = create_server(
         "demo-cp-1",
         "10.0.0.11",
@@ -92,5 +92,5 @@ def test_a_vip_extra_manifests_and_an_external_cloud_provider_take_effect(
     taints = eventually("node", lambda: cluster.nodes()["demo-cp-1"]["spec"]["taints"])
     assert "node.cloudprovider.kubernetes.io/uninitialized" in [taint["key"] for taint in taints]
     for server in (former, node):
-        finish(server.delete())
+        wait_for_actions(server.delete())
     network.delete()

@@ -15,8 +15,15 @@ from hcloud.servers import BoundServer, ServerCreatePublicNetwork
 from hcloud.ssh_keys import SSHKey
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
-from tests.support.hetzner_steps import client, finish, new_network, new_server, refusal, talos
+from lab.hetzner.testing import TOKEN, running, send_request
+from tests.support.hetzner_steps import (
+    api_error_code,
+    client,
+    new_network,
+    new_server,
+    talos,
+    wait_for_actions,
+)
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
@@ -39,7 +46,7 @@ def test_cluster_resources_are_created_and_deleted_without_leftovers(
         public_net=ServerCreatePublicNetwork(ipv4=ip, enable_ipv6=False),
         user_data="#secret",
     )
-    finish(server.attach_to_network(network, ip="10.0.0.11"))
+    wait_for_actions(server.attach_to_network(network, ip="10.0.0.11"))
     server.reload()
 
     assert server.id == 1001
@@ -50,15 +57,15 @@ def test_cluster_resources_are_created_and_deleted_without_leftovers(
     assert server.placement_group.id == group.id
     assert cloud.firewalls.get_by_id(firewall.id).applied_to[0].server.id == server.id
     assert cloud.networks.get_by_id(network.id).servers[0].id == server.id
-    assert refusal(firewall.delete) == "resource_in_use"
-    assert refusal(group.delete) == "resource_in_use"
-    assert refusal(ip.delete) == "must_be_unassigned"
-    assert refusal(network.delete_subnet, network.subnets[0]) == "service_error"
+    assert api_error_code(firewall.delete) == "resource_in_use"
+    assert api_error_code(group.delete) == "resource_in_use"
+    assert api_error_code(ip.delete) == "must_be_unassigned"
+    assert api_error_code(network.delete_subnet, network.subnets[0]) == "service_error"
 
-    finish(server.delete())
+    wait_for_actions(server.delete())
     for leftover in (firewall, group, ip, network):
         leftover.delete()
-    counts = ask("GET", f"{root}/_lab/state")[1]["counts"]
+    counts = send_request("GET", f"{root}/_lab/state")[1]["counts"]
     counts.pop("images")
     assert not any(counts.values()), counts
 
@@ -75,11 +82,11 @@ def test_thirty_servers_are_listed_in_pages_and_by_label(cloud: Client, root: st
     assert (page.meta.pagination.last_page, page.meta.pagination.next_page) == (2, None)
     assert len(cloud.servers.get_all(label_selector="odd=yes,index in (1,2,3)")) == 2
     assert cloud.servers.get_by_name("w-7").labels["index"] == "7"
-    status, body, headers = ask("GET", f"{root}/v1/servers?per_page=10&sort=name:desc")
+    status, body, headers = send_request("GET", f"{root}/v1/servers?per_page=10&sort=name:desc")
     assert status == 200
     assert body["servers"][0]["name"] == "w-9"
     assert 'rel="next"' in headers["Link"]
-    assert ask("GET", f"{root}/v1/servers?label_selector=a=b=c")[0] == 422
+    assert send_request("GET", f"{root}/v1/servers?label_selector=a=b=c")[0] == 422
 
 
 def test_concurrent_creations_get_distinct_ids_and_addresses(cloud: Client) -> None:
@@ -90,7 +97,7 @@ def test_concurrent_creations_get_distinct_ids_and_addresses(cloud: Client) -> N
         created = cloud.servers.create(
             f"w-{number}", ServerType("cx23"), image, networks=[network], location=Location("fsn1")
         )
-        finish(created.action, *created.next_actions)
+        wait_for_actions(created.action, *created.next_actions)
         return cloud.servers.get_by_id(created.server.id)
 
     with ThreadPoolExecutor(20) as pool:
@@ -125,7 +132,7 @@ def test_a_bad_server_is_rejected_with_the_documented_error_and_leaves_nothing(
 ) -> None:
     new_server(cloud, "taken")
     good = {"name": "a", "server_type": "cx33", "image": talos(cloud).id, "location": "nbg1"}
-    actual_status, body, _ = ask("POST", f"{root}/v1/servers", {**good, **fields})
+    actual_status, body, _ = send_request("POST", f"{root}/v1/servers", {**good, **fields})
     assert (actual_status, body["error"]["code"]) == (status, code)
     if field:
         assert field in [entry["name"] for entry in body["error"]["details"]["fields"]]
@@ -136,15 +143,15 @@ def test_a_bad_server_is_rejected_with_the_documented_error_and_leaves_nothing(
 def test_user_data_is_never_shown(cloud: Client, root: str) -> None:
     server = new_server(cloud, "a", user_data="zebra-stripes")
     for path in (f"servers/{server.id}", "servers", f"servers/{server.id}/actions"):
-        assert "zebra" not in str(ask("GET", f"{root}/v1/{path}")[1])
-    assert "zebra" not in str(ask("GET", f"{root}/_lab/state")[1])
+        assert "zebra" not in str(send_request("GET", f"{root}/v1/{path}")[1])
+    assert "zebra" not in str(send_request("GET", f"{root}/_lab/state")[1])
 
 
 def test_a_placement_group_takes_ten_servers(cloud: Client) -> None:
     group = cloud.placement_groups.create("g", "spread").placement_group
     for number in range(10):
         cloud.servers.create(f"w-{number}", ServerType("cx23"), talos(cloud), placement_group=group)
-    error_code = refusal(
+    error_code = api_error_code(
         cloud.servers.create, "w-10", ServerType("cx23"), talos(cloud), placement_group=group
     )
     assert error_code == "placement_group_member_limit_reached"
@@ -155,15 +162,17 @@ def test_firewalls_and_placement_groups_have_their_limits(cloud: Client) -> None
         sources = [f"192.0.2.{host}/32" for host in range(ranges)]
         return [FirewallRule("in", "tcp", sources, port=str(port + 1)) for port in range(number)]
 
-    assert refusal(cloud.firewalls.create, "x", rules(6, 84)) == "invalid_input"
+    assert api_error_code(cloud.firewalls.create, "x", rules(6, 84)) == "invalid_input"
     first = cloud.firewalls.create("f-0", rules(5, 100)).firewall
-    assert refusal(first.set_rules, rules(26, 20)) == "invalid_input"
+    assert api_error_code(first.set_rules, rules(26, 20)) == "invalid_input"
     for number in range(1, 50):
         cloud.firewalls.create(f"f-{number}")
-    assert refusal(cloud.firewalls.create, "f-50") == "resource_limit_exceeded"
+    assert api_error_code(cloud.firewalls.create, "f-50") == "resource_limit_exceeded"
     for number in range(50):
         cloud.placement_groups.create(f"g-{number}", "spread")
-    assert refusal(cloud.placement_groups.create, "g-50", "spread") == "resource_limit_exceeded"
+    assert (
+        api_error_code(cloud.placement_groups.create, "g-50", "spread") == "resource_limit_exceeded"
+    )
 
 
 def test_a_rule_may_be_for_any_port(cloud: Client) -> None:
@@ -175,22 +184,22 @@ def test_a_rule_may_be_for_any_port(cloud: Client) -> None:
 def test_invalid_power_type_and_protection_changes_are_rejected(slow_cloud: Client) -> None:
     cloud = slow_cloud
     server = new_server(cloud, "a")
-    assert refusal(server.change_type, ServerType("cx43"), True) == "server_not_stopped"
+    assert api_error_code(server.change_type, ServerType("cx43"), True) == "server_not_stopped"
     running = server.power_off()
-    assert refusal(server.power_on) == "locked"
-    assert refusal(server.delete) == "locked"
-    finish(running)
+    assert api_error_code(server.power_on) == "locked"
+    assert api_error_code(server.delete) == "locked"
+    wait_for_actions(running)
     assert cloud.servers.get_by_id(server.id).status == "off"
     # A smaller disk, a different architecture, and the current type.
     for name in ("cx23", "cax31", "cx33"):
-        assert refusal(server.change_type, ServerType(name), False) == "invalid_server_type"
-    finish(server.change_type(ServerType("cx43"), upgrade_disk=False))
+        assert api_error_code(server.change_type, ServerType(name), False) == "invalid_server_type"
+    wait_for_actions(server.change_type(ServerType("cx43"), upgrade_disk=False))
     server.reload()
     assert (server.status, server.server_type.name) == ("running", "cx43")
-    assert refusal(server.change_protection, delete=True, rebuild=False) == "invalid_input"
-    finish(server.change_protection(delete=True, rebuild=True))
-    assert refusal(server.delete) == "protected"
-    assert refusal(server.rebuild, talos(cloud)) == "protected"
+    assert api_error_code(server.change_protection, delete=True, rebuild=False) == "invalid_input"
+    wait_for_actions(server.change_protection(delete=True, rebuild=True))
+    assert api_error_code(server.delete) == "protected"
+    assert api_error_code(server.rebuild, talos(cloud)) == "protected"
 
 
 def test_disabling_backups_or_deleting_the_server_deletes_its_backups(cloud: Client) -> None:
@@ -198,23 +207,23 @@ def test_disabling_backups_or_deleting_the_server_deletes_its_backups(cloud: Cli
         return len(cloud.images.get_all(type=["backup"]))
 
     server = new_server(cloud, "a")
-    assert refusal(server.create_image, type="backup") == "service_error"
+    assert api_error_code(server.create_image, type="backup") == "service_error"
     for end in (server.disable_backup, server.delete):
-        finish(server.enable_backup())
+        wait_for_actions(server.enable_backup())
         assert cloud.servers.get_by_id(server.id).backup_window
-        finish(server.create_image(type="backup").action)
+        wait_for_actions(server.create_image(type="backup").action)
         assert backups() == 1
-        finish(end())
+        wait_for_actions(end())
         assert backups() == 0
 
 
 def test_the_image_of_a_server_matches_the_images_endpoint(cloud: Client, root: str) -> None:
     snapshot = new_server(cloud, "helper").create_image("made", "snapshot")
-    finish(snapshot.action)
+    wait_for_actions(snapshot.action)
     server = new_server(cloud, "a", image=snapshot.image)
 
-    image = ask("GET", f"{root}/v1/servers/{server.id}")[1]["server"]["image"]
-    assert image == ask("GET", f"{root}/v1/images/{snapshot.image.id}")[1]["image"]
+    image = send_request("GET", f"{root}/v1/servers/{server.id}")[1]["server"]["image"]
+    assert image == send_request("GET", f"{root}/v1/images/{snapshot.image.id}")[1]["image"]
 
 
 def test_a_protected_resource_cannot_be_deleted(cloud: Client) -> None:
@@ -222,13 +231,13 @@ def test_a_protected_resource_cannot_be_deleted(cloud: Client) -> None:
     balancer = cloud.load_balancers.create(
         "lb", LoadBalancerType("lb11"), location=Location("nbg1"), network=network
     )
-    finish(balancer.action)
+    wait_for_actions(balancer.action)
     volume = cloud.volumes.create(10, "data", location=Location("nbg1"))
-    finish(volume.action)
+    wait_for_actions(volume.action)
     for resource in (balancer.load_balancer, volume.volume, talos(cloud), network):
-        finish(resource.change_protection(delete=True))
-        assert refusal(resource.delete) == "protected"
-        finish(resource.change_protection(delete=False))
+        wait_for_actions(resource.change_protection(delete=True))
+        assert api_error_code(resource.delete) == "protected"
+        wait_for_actions(resource.change_protection(delete=False))
         resource.delete()
 
 
@@ -243,13 +252,13 @@ def test_projects_are_isolated_by_token() -> None:
             other.servers.get_all() == other.networks.get_all() == other.primary_ips.get_all() == []
         )
         assert other.images.get_all(type=["snapshot"]) == []
-        assert refusal(other.servers.get_by_id, server.id) == "not_found"
-        assert refusal(other.networks.delete, network) == "not_found"
+        assert api_error_code(other.servers.get_by_id, server.id) == "not_found"
+        assert api_error_code(other.networks.delete, network) == "not_found"
         image = other.images.get_by_name_and_architecture("debian-13", "x86")
         twin = new_server(other, "a", image=image)
         assert (twin.id, twin.public_net.ipv4.ip) != (server.id, server.public_net.ipv4.ip)
         assert [listed.id for listed in cloud.servers.get_all()] == [server.id]
-        status, body, _ = ask("GET", f"{root}/v1/servers", token="x" * 64)
+        status, body, _ = send_request("GET", f"{root}/v1/servers", token="x" * 64)
         assert (status, body["error"]["code"]) == (401, "unauthorized")
 
 
@@ -267,16 +276,16 @@ def test_the_catalog_marks_deprecated_and_unavailable_server_types(cloud: Client
     }  # fmt: skip
     assert [kind.name for kind in cloud.load_balancer_types.get_all()] == ["lb11", "lb21", "lb31"]
     with pytest.warns(DeprecationWarning, match="datacenters"):
-        assert refusal(cloud.datacenters.get_all) == "deprecated_api_endpoint"
+        assert api_error_code(cloud.datacenters.get_all) == "deprecated_api_endpoint"
 
 
 def test_volumes_keys_and_reverse_dns_are_kept(cloud: Client) -> None:
     key = cloud.ssh_keys.create("me", PUBLIC_KEY)
-    assert refusal(cloud.ssh_keys.create, "again", PUBLIC_KEY) == "uniqueness_error"
+    assert api_error_code(cloud.ssh_keys.create, "again", PUBLIC_KEY) == "uniqueness_error"
     server = new_server(cloud, "a", ssh_keys=[SSHKey(id=key.id)])
     volume = cloud.volumes.create(10, "data", server=server).volume
-    assert refusal(volume.delete) == "service_error"
-    finish(volume.detach())
+    assert api_error_code(volume.delete) == "service_error"
+    wait_for_actions(volume.detach())
     volume.delete()
-    finish(server.change_dns_ptr(server.public_net.ipv4.ip, "a.example.com"))
+    wait_for_actions(server.change_dns_ptr(server.public_net.ipv4.ip, "a.example.com"))
     assert cloud.servers.get_by_id(server.id).public_net.ipv4.dns_ptr == "a.example.com"

@@ -7,7 +7,7 @@ from hcloud.firewalls import FirewallResource, FirewallResourceLabelSelector, Fi
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from tests.support.hetzner_steps import client, finish, new_server, refusal
+from tests.support.hetzner_steps import api_error_code, client, new_server, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
@@ -32,8 +32,10 @@ def test_a_firewall_is_in_use_until_its_removal_has_finished() -> None:
         firewall = client(root).firewalls.create("a", resources=WORKERS).firewall
         firewall.remove_from_resources(WORKERS)
 
-        assert refusal(firewall.delete) == "resource_in_use"
-        assert refusal(firewall.remove_from_resources, WORKERS) == "firewall_resource_not_found"
+        assert api_error_code(firewall.delete) == "resource_in_use"
+        assert (
+            api_error_code(firewall.remove_from_resources, WORKERS) == "firewall_resource_not_found"
+        )
 
 
 def test_a_firewall_filters_the_ssh_of_the_rescue_system() -> None:
@@ -41,7 +43,7 @@ def test_a_firewall_filters_the_ssh_of_the_rescue_system() -> None:
         port = reserved.getsockname()[1]
         with running(Settings(token=TOKEN, action_seconds=0, rescue_port=port)) as root:
             server = new_server(client(root), "builder")
-            finish(server.enable_rescue().action, server.reset())
+            wait_for_actions(server.enable_rescue().action, server.reset())
 
             def greeting() -> bytes:
                 with socket.create_connection((server.public_net.ipv4.ip, port)) as connection:
@@ -49,5 +51,7 @@ def test_a_firewall_filters_the_ssh_of_the_rescue_system() -> None:
 
             firewall = client(root).firewalls.create("a", resources=WORKERS).firewall
             assert greeting() == b""
-            finish(*firewall.set_rules([FirewallRule("in", "tcp", ["127.0.0.0/8"], "20-22")]))
+            wait_for_actions(
+                *firewall.set_rules([FirewallRule("in", "tcp", ["127.0.0.0/8"], "20-22")])
+            )
             assert greeting() == b"SSH"

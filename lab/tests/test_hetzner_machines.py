@@ -20,8 +20,8 @@ from hcloud.networks import NetworkRoute
 from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, FakeMachines, ask, fake_machines, running
-from tests.support.hetzner_steps import client, finish, new_network, new_server, talos
+from lab.hetzner.testing import TOKEN, FakeMachines, fake_machines, running, send_request
+from tests.support.hetzner_steps import client, new_network, new_server, talos, wait_for_actions
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def settings(url: str, state: Path | None = None, seconds: float = 0.02) -> Sett
 
 def wait_for_sync(root: str) -> None:
     for _ in range(200):
-        if ask("GET", f"{root}/_lab/health")[1]["machines_synced"]:
+        if send_request("GET", f"{root}/_lab/health")[1]["machines_synced"]:
             return
         time.sleep(0.01)
     raise AssertionError("machines were not synced")
@@ -54,7 +54,7 @@ def test_the_machine_spec_matches_the_ordered_server(
         rule = FirewallRule("in", "tcp", ["127.0.0.0/8"], port="50000")
         firewall = cloud.firewalls.create("f", [rule]).firewall
         server = new_server(cloud, "a", firewalls=[firewall], user_data="machine: {}")
-        finish(server.attach_to_network(network, ip="10.0.0.11"))
+        wait_for_actions(server.attach_to_network(network, ip="10.0.0.11"))
         mac = cloud.servers.get_by_id(server.id).private_net[0].mac_address
     assert fake.machines[1001] == {
         "id": 1001,
@@ -102,7 +102,7 @@ def test_a_machine_exists_only_after_its_server_is_created(
         resource = FirewallResource("server", server=created.server)
         firewall.apply_to_resources([resource])
         assert fake.machines == {}
-        finish(created.action)
+        wait_for_actions(created.action)
         assert fake.machines[created.server.id]["firewall"] == []
 
 
@@ -125,12 +125,12 @@ def test_firewall_changes_reach_running_machines(machines: tuple[FakeMachines, s
         assert fake.machines[server.id]["firewall"] is None
         firewall = cloud.firewalls.create("f").firewall
         resource = FirewallResource("server", server=server)
-        finish(*firewall.apply_to_resources([resource]))
+        wait_for_actions(*firewall.apply_to_resources([resource]))
         assert fake.machines[server.id]["firewall"] == []
         rule = FirewallRule("in", "tcp", ["127.0.0.1/32"], port="6443")
-        finish(*firewall.set_rules([rule]))
+        wait_for_actions(*firewall.set_rules([rule]))
         assert [r["port"] for r in fake.machines[server.id]["firewall"]] == ["6443"]
-        finish(*firewall.remove_from_resources([resource]))
+        wait_for_actions(*firewall.remove_from_resources([resource]))
         assert fake.machines[server.id]["firewall"] is None
 
 
@@ -140,13 +140,13 @@ def test_a_changed_route_reaches_running_machines(machines: tuple[FakeMachines, 
         cloud = client(root)
         network = new_network(cloud, "10.0.0.0/24")
         server = new_server(cloud, "a")
-        finish(server.attach_to_network(network, ip="10.0.0.11"))
+        wait_for_actions(server.attach_to_network(network, ip="10.0.0.11"))
         route = NetworkRoute("0.0.0.0/0", "10.0.0.2")
-        finish(network.add_route(NetworkRoute("10.9.0.0/16", "10.0.0.3")))
+        wait_for_actions(network.add_route(NetworkRoute("10.9.0.0/16", "10.0.0.3")))
         assert fake.machines[server.id]["private"][0]["gateway"] == ""
-        finish(network.add_route(route))
+        wait_for_actions(network.add_route(route))
         assert fake.machines[server.id]["private"][0]["gateway"] == "10.0.0.2"
-        finish(network.delete_route(route))
+        wait_for_actions(network.delete_route(route))
         assert fake.machines[server.id]["private"][0]["gateway"] == ""
 
 
@@ -158,18 +158,18 @@ def test_power_actions_are_forwarded_and_a_halted_machine_stays_off(
         cloud = client(root)
         server = new_server(cloud, "a")
         for power_action in (server.reboot, server.reset, server.power_off, server.power_on):
-            finish(power_action())
+            wait_for_actions(power_action())
         verbs = [path.rsplit("/", 1)[1] for method, path in fake.calls if method == "POST"]
         assert verbs == ["reboot", "reset", "poweroff", "poweron"]
         fake.machines[server.id]["power"] = "off"
         network = new_network(cloud, "10.0.0.0/24")
-        finish(server.attach_to_network(network))
+        wait_for_actions(server.attach_to_network(network))
         assert fake.machines[server.id]["power"] == "off"
         assert cloud.servers.get_by_id(server.id).status == "off"
-        finish(server.rebuild(talos(cloud)).action)
+        wait_for_actions(server.rebuild(talos(cloud)).action)
         assert ("DELETE", f"/servers/{server.id}") in fake.calls
         assert cloud.servers.get_by_id(server.id).status == "running"
-        finish(server.delete())
+        wait_for_actions(server.delete())
         assert fake.machines == {}
 
 
@@ -188,9 +188,9 @@ def test_faults_of_machines_are_forwarded(machines: tuple[FakeMachines, str]) ->
     fake, url = machines
     with running(settings(url)) as root:
         fault = {"kind": "slow_boot", "server": "*", "seconds": 5}
-        assert ask("POST", f"{root}/_lab/faults", fault)[0] == 201
+        assert send_request("POST", f"{root}/_lab/faults", fault)[0] == 201
         assert fake.faults == [fault]
-        ask("DELETE", f"{root}/_lab/faults")
+        send_request("DELETE", f"{root}/_lab/faults")
         assert fake.faults == []
 
 
@@ -204,7 +204,7 @@ def test_a_restart_keeps_resources_and_resyncs_machines(
         new_network(cloud, "10.0.0.0/24")
         kept = new_server(cloud, "kept", user_data="zebra")
         gone = new_server(cloud, "gone")
-        finish(gone.delete())
+        wait_for_actions(gone.delete())
     assert stat.S_IMODE(state.stat().st_mode) == 0o600
     assert "zebra" in state.read_text()
     fake.machines = {77: {"power": "on"}}
@@ -251,7 +251,7 @@ def test_a_hundred_servers_come_up_together_quickly(
             created = thread_client.servers.create(
                 name, ServerType("cx23"), image, user_data=user_data
             )
-            finish(created.action, *created.next_actions)
+            wait_for_actions(created.action, *created.next_actions)
 
         began = time.monotonic()
         with ThreadPoolExecutor(25) as pool:
@@ -270,12 +270,13 @@ def test_the_emulator_exits_on_sigterm_and_listens_only_on_loopback(
         root = program.stdout.readline().split()[-1].removesuffix("/v1")
         for _ in range(100):
             try:
-                assert ask("GET", f"{root}/_lab/health")[0] == 200
+                assert send_request("GET", f"{root}/_lab/health")[0] == 200
                 break
             except OSError:
                 time.sleep(0.02)
         assert (
-            ask("POST", f"{root}/v1/networks", {"name": "n", "ip_range": "10.0.0.0/16"})[0] == 201
+            send_request("POST", f"{root}/v1/networks", {"name": "n", "ip_range": "10.0.0.0/16"})[0]
+            == 201
         )
         os.kill(program.pid, signal.SIGTERM)
         assert program.wait(timeout=20) == 0

@@ -12,8 +12,8 @@ from hcloud.locations import Location
 from hcloud.networks import NetworkRoute, NetworkSubnet
 from hcloud.servers import ServerCreatePublicNetwork
 
-from lab.hetzner.testing import ask
-from tests.support.hetzner_steps import finish, new_network, new_server, refusal
+from lab.hetzner.testing import send_request
+from tests.support.hetzner_steps import api_error_code, new_network, new_server, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
@@ -23,7 +23,7 @@ def test_deleting_a_server_deletes_only_its_automatic_primary_ips(cloud: Client)
     server = new_server(cloud, "a", public_net=ServerCreatePublicNetwork(ipv4=ip))
     assert len(cloud.primary_ips.get_all()) == 2
     assert ip.assignee_type == "unassigned"
-    finish(server.delete())
+    wait_for_actions(server.delete())
     assert [(left.id, left.assignee_id) for left in cloud.primary_ips.get_all()] == [(ip.id, None)]
 
 
@@ -31,7 +31,7 @@ def test_a_released_address_goes_to_the_next_order(cloud: Client) -> None:
     server = new_server(cloud, "a")
     address = server.public_net.ipv4.ip
     assert cloud.primary_ips.create("ipv4", "early", Location("nbg1")).primary_ip.ip != address
-    finish(server.delete())
+    wait_for_actions(server.delete())
     late = cloud.primary_ips.create("ipv4", "late", Location("nbg1")).primary_ip
     assert late.ip == address
     late.delete()
@@ -48,12 +48,12 @@ def test_a_released_address_stays_in_its_location(cloud: Client) -> None:
 def test_a_primary_ip_moves_only_between_stopped_servers(cloud: Client) -> None:
     server = new_server(cloud, "a", public_net=ServerCreatePublicNetwork(enable_ipv4=False))
     ip = cloud.primary_ips.create("ipv4", "x", Location("nbg1")).primary_ip
-    assert refusal(ip.assign, server.id, "server") == "server_not_stopped"
-    finish(server.power_off())
-    finish(ip.assign(server.id, "server"))
+    assert api_error_code(ip.assign, server.id, "server") == "server_not_stopped"
+    wait_for_actions(server.power_off())
+    wait_for_actions(ip.assign(server.id, "server"))
     assert cloud.servers.get_by_id(server.id).public_net.ipv4.ip == ip.ip
-    assert refusal(ip.assign, server.id, "server") == "primary_ip_already_assigned"
-    finish(ip.unassign())
+    assert api_error_code(ip.assign, server.id, "server") == "primary_ip_already_assigned"
+    wait_for_actions(ip.unassign())
     assert cloud.servers.get_by_id(server.id).public_net.ipv4 is None
 
 
@@ -67,18 +67,18 @@ def test_attachments_land_in_the_chosen_subnet_or_in_the_last(cloud: Client) -> 
     }
     for name, options in choices.items():
         server = new_server(cloud, name)
-        finish(server.attach_to_network(network, **options))
+        wait_for_actions(server.attach_to_network(network, **options))
         server.reload()
         placed[name] = server.private_net[0].ip
     assert placed == {"any": "10.0.1.2", "first": "10.0.0.2", "fixed": "10.0.0.11"}
     late = new_server(cloud, "late")
     for taken in ("10.0.0.11", "10.0.0.12", "10.0.0.1"):
-        assert refusal(late.attach_to_network, network, ip=taken) == "ip_not_available"
-    assert refusal(late.attach_to_network, network, ip="10.0.9.1") == "invalid_input"
-    assert refusal(server.attach_to_network, network) == "server_already_attached"
+        assert api_error_code(late.attach_to_network, network, ip=taken) == "ip_not_available"
+    assert api_error_code(late.attach_to_network, network, ip="10.0.9.1") == "invalid_input"
+    assert api_error_code(server.attach_to_network, network) == "server_already_attached"
     other = new_server(cloud, "us", location=Location("nbg1"))
     empty = cloud.networks.create("empty", "192.168.0.0/16")
-    assert refusal(other.attach_to_network, empty) == "no_subnet_available"
+    assert api_error_code(other.attach_to_network, empty) == "no_subnet_available"
 
 
 def test_firewalls_follow_label_selectors_and_keep_their_limits(cloud: Client) -> None:
@@ -91,9 +91,9 @@ def test_firewalls_follow_label_selectors_and_keep_their_limits(cloud: Client) -
     assert server.public_net.firewalls[0].firewall.id == firewall.id
     server = server.update(labels={})
     assert server.public_net.firewalls == []
-    finish(*firewall.set_rules([]))
+    wait_for_actions(*firewall.set_rules([]))
     assert cloud.firewalls.get_by_id(firewall.id).rules == []
-    assert refusal(firewall.set_rules, [rule] * 51) == "invalid_input"
+    assert api_error_code(firewall.set_rules, [rule] * 51) == "invalid_input"
     for bad in (
         FirewallRule("in", "tcp", ["0.0.0.0/0"]),
         FirewallRule("in", "icmp", ["0.0.0.0/0"], port="1"),
@@ -101,7 +101,7 @@ def test_firewalls_follow_label_selectors_and_keep_their_limits(cloud: Client) -
         FirewallRule("in", "tcp", ["10.0.0.1/24"], port="80"),
         FirewallRule("in", "tcp", ["10.0.0.0/24"], port="90-80"),
     ):
-        assert refusal(firewall.set_rules, [bad]) == "invalid_input"
+        assert api_error_code(firewall.set_rules, [bad]) == "invalid_input"
     private = new_server(
         cloud,
         "p",
@@ -109,8 +109,8 @@ def test_firewalls_follow_label_selectors_and_keep_their_limits(cloud: Client) -
         public_net=ServerCreatePublicNetwork(enable_ipv4=False, enable_ipv6=False),
     )
     resource = FirewallResource("server", server=private)
-    assert refusal(firewall.apply_to_resources, [resource]) == "private_net_only_server"
-    assert refusal(private.power_on) == "service_error"
+    assert api_error_code(firewall.apply_to_resources, [resource]) == "private_net_only_server"
+    assert api_error_code(private.power_on) == "service_error"
 
 
 def test_networks_reject_invalid_cidrs_and_concurrent_changes(slow_cloud: Client) -> None:
@@ -118,16 +118,16 @@ def test_networks_reject_invalid_cidrs_and_concurrent_changes(slow_cloud: Client
     network = new_network(cloud, "10.0.0.0/24")
     for bad in ("10.0.0.128/25", "10.0.8.0/24", "10.0.1.0/31", "10.0.1.1/24"):
         subnet = NetworkSubnet(bad, "cloud", "eu-central")
-        assert refusal(network.add_subnet, subnet) == "invalid_input"
-    assert refusal(cloud.networks.create, "x", "8.8.8.0/24") == "invalid_input"
-    assert refusal(cloud.networks.create, "lab", "10.0.0.0/16") == "uniqueness_error"
-    finish(network.add_route(NetworkRoute("10.0.16.0/25", "10.0.0.11")))
-    finish(network.change_ip_range("10.0.0.0/20"))
+        assert api_error_code(network.add_subnet, subnet) == "invalid_input"
+    assert api_error_code(cloud.networks.create, "x", "8.8.8.0/24") == "invalid_input"
+    assert api_error_code(cloud.networks.create, "lab", "10.0.0.0/16") == "uniqueness_error"
+    wait_for_actions(network.add_route(NetworkRoute("10.0.16.0/25", "10.0.0.11")))
+    wait_for_actions(network.change_ip_range("10.0.0.0/20"))
     network.reload()
     assert (network.ip_range, network.routes[0].gateway) == ("10.0.0.0/20", "10.0.0.11")
     assert network.subnets[0].gateway == "10.0.0.1"
     network.add_subnet(NetworkSubnet("10.0.1.0/24", "cloud", "eu-central"))
-    status, body, _ = ask(
+    status, body, _ = send_request(
         "POST",
         f"{cloud._client._endpoint}/networks/{network.id}/actions/add_subnet",
         {"type": "cloud", "ip_range": "10.0.2.0/24", "network_zone": "eu-central"},
@@ -141,25 +141,27 @@ def test_a_load_balancer_serves_targets_in_its_network(cloud: Client) -> None:
     created = cloud.load_balancers.create(
         "api", LoadBalancerType("lb11"), location=Location("nbg1")
     )
-    finish(created.action)
+    wait_for_actions(created.action)
     balancer = created.load_balancer
     target = LoadBalancerTarget("server", server=server, use_private_ip=True)
-    assert refusal(balancer.add_target, target) == "load_balancer_not_attached_to_network"
-    assert refusal(balancer.disable_public_interface) == "load_balancer_not_attached_to_network"
-    finish(balancer.attach_to_network(network, ip="10.0.0.254"))
-    assert refusal(balancer.add_target, target) == "server_not_attached_to_network"
-    finish(server.attach_to_network(network))
-    finish(balancer.add_target(target))
+    assert api_error_code(balancer.add_target, target) == "load_balancer_not_attached_to_network"
+    assert (
+        api_error_code(balancer.disable_public_interface) == "load_balancer_not_attached_to_network"
+    )
+    wait_for_actions(balancer.attach_to_network(network, ip="10.0.0.254"))
+    assert api_error_code(balancer.add_target, target) == "server_not_attached_to_network"
+    wait_for_actions(server.attach_to_network(network))
+    wait_for_actions(balancer.add_target(target))
     service = LoadBalancerService("tcp", 6443, 6443, proxyprotocol=False)
-    finish(balancer.add_service(service))
-    assert refusal(balancer.add_service, service) == "source_port_already_used"
-    finish(balancer.disable_public_interface())
+    wait_for_actions(balancer.add_service(service))
+    assert api_error_code(balancer.add_service, service) == "source_port_already_used"
+    wait_for_actions(balancer.disable_public_interface())
     balancer.reload()
     assert balancer.private_net[0].ip == "10.0.0.254"
     assert balancer.targets[0].server.id == server.id
     assert balancer.services[0].health_check.port == 6443
     assert balancer.public_net.enabled is False
-    finish(server.delete())
+    wait_for_actions(server.delete())
     assert cloud.load_balancers.get_by_id(balancer.id).targets == []
-    finish(balancer.delete().action)
+    wait_for_actions(balancer.delete().action)
     assert cloud.load_balancers.get_all() == []

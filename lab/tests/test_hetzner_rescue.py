@@ -2,13 +2,13 @@
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from tests.support.hetzner_steps import client, finish, new_server
+from tests.support.hetzner_steps import client, new_server, wait_for_actions
 
 
 def _boot_rescue_system(url):
     server = new_server(client(url), "builder", labels={})
-    finish(server.enable_rescue().action)
-    finish(server.reset())
+    wait_for_actions(server.enable_rescue().action)
+    wait_for_actions(server.reset())
     server.reload()
     assert not server.rescue_enabled
     return server.public_net.ipv4.ip

@@ -10,14 +10,14 @@ from hcloud.actions import ActionFailedException
 from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
-from lab.hetzner.testing import ask
-from tests.support.hetzner_steps import finish, new_server, refusal
+from lab.hetzner.testing import send_request
+from tests.support.hetzner_steps import api_error_code, new_server, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
 def inject_fault(root: str, kind: str, **fields: Any) -> None:
-    assert ask("POST", f"{root}/_lab/faults", {"kind": kind, **fields})[0] == 201
+    assert send_request("POST", f"{root}/_lab/faults", {"kind": kind, **fields})[0] == 201
 
 
 def available_in(cloud: Client, name: str) -> set[str]:
@@ -30,9 +30,9 @@ def test_a_type_sells_out_per_location_until_a_server_is_deleted(cloud: Client, 
     first = new_server(cloud, "a")
     assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     assert "nbg1" in available_in(cloud, "cx23") & available_in(cloud, "cpx32")
-    assert refusal(new_server, cloud, "b") == "resource_unavailable"
+    assert api_error_code(new_server, cloud, "b") == "resource_unavailable"
     new_server(cloud, "b", location=Location("fsn1"))
-    finish(first.delete())
+    wait_for_actions(first.delete())
     new_server(cloud, "c")
 
 
@@ -41,11 +41,11 @@ def test_a_type_is_retired_and_then_removed_while_its_servers_stay(
 ) -> None:
     inject_fault(root, "retired", server_type="cx33", location="nbg1")
     assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
-    assert refusal(new_server, cloud, "a") == "resource_unavailable"
+    assert api_error_code(new_server, cloud, "a") == "resource_unavailable"
     new_server(cloud, "a", location=Location("fsn1"))
     inject_fault(root, "removed_type", server_type="cx33")
     assert cloud.server_types.get_by_name("cx33") is None
-    assert refusal(new_server, cloud, "b", location=Location("fsn1")) == "invalid_input"
+    assert api_error_code(new_server, cloud, "b", location=Location("fsn1")) == "invalid_input"
     assert cloud.servers.get_by_name("a").server_type.name == "cx33"
 
 
@@ -55,7 +55,9 @@ def test_the_available_flag_can_be_wrong_in_both_directions(cloud: Client, root:
     assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     new_server(cloud, "a")
     new_server(cloud, "b", location=Location("fsn1"))
-    assert refusal(new_server, cloud, "c", location=Location("fsn1")) == "resource_unavailable"
+    assert (
+        api_error_code(new_server, cloud, "c", location=Location("fsn1")) == "resource_unavailable"
+    )
 
 
 def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> None:
@@ -64,7 +66,7 @@ def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> No
     new_server(cloud, "a", location=Location("fsn1"))
     order = {"name": "b", "server_type": "cx33", "image": "debian-13", "location": "nbg1"}
 
-    status, body, _ = ask("POST", f"{root}/v1/servers", order)
+    status, body, _ = send_request("POST", f"{root}/v1/servers", order)
 
     assert (status, body["error"]["code"]) == (422, "invalid_input")
     assert body["error"]["message"] == "unsupported location for server type"
@@ -86,7 +88,7 @@ def test_an_order_beyond_a_limit_is_rejected(
 ) -> None:
     inject_fault(root, "limit", **limit)
     new_server(cloud, "a")
-    assert refusal(new_server, cloud, "b") == "resource_limit_exceeded"
+    assert api_error_code(new_server, cloud, "b") == "resource_limit_exceeded"
 
 
 def test_type_changes_and_primary_ips_are_subject_to_stock_and_quota(
@@ -95,8 +97,8 @@ def test_type_changes_and_primary_ips_are_subject_to_stock_and_quota(
     inject_fault(root, "limit", cores=4, primary_ips=2)
     inject_fault(root, "sold_out", server_type="cpx32")
     server = new_server(cloud, "a")
-    finish(server.power_off())
+    wait_for_actions(server.power_off())
     for name, code in (("cpx32", "resource_unavailable"), ("cx43", "resource_limit_exceeded")):
-        assert refusal(server.change_type, ServerType(name), upgrade_disk=False) == code
+        assert api_error_code(server.change_type, ServerType(name), upgrade_disk=False) == code
     address = {"type": "ipv4", "name": "b", "location": Location("nbg1")}
-    assert refusal(cloud.primary_ips.create, **address) == "resource_limit_exceeded"
+    assert api_error_code(cloud.primary_ips.create, **address) == "resource_limit_exceeded"

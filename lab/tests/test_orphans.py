@@ -46,7 +46,7 @@ def wait_for(name: str, home: Path) -> None:
     for _ in range(2000):
         if any(
             process.command and Path(process.command[0]).name == name
-            for process in procfs.everything()
+            for process in procfs.all_processes()
             if process.environment.get("PULUMI_HOME") == str(home)
         ):
             return

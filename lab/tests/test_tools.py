@@ -54,7 +54,7 @@ def tool(lab_dir: Path, monkeypatch: pytest.MonkeyPatch) -> Tool:
         companions=("companion",),
     )
     example_tool = Tool(name="thing", module=module, executables=[executable])
-    monkeypatch.setattr(install, "makers_tools", lambda: [example_tool])
+    monkeypatch.setattr(install, "upstream_tools", lambda: [example_tool])
     return example_tool
 
 
@@ -121,7 +121,7 @@ def test_build_progress_counts_only_tools_that_are_not_installed_yet(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     empty_tool = replace(tool, name="tools", executables=[])
-    monkeypatch.setattr(install, "makers_tools", lambda: [empty_tool, replace(tool, name="etcd")])
+    monkeypatch.setattr(install, "upstream_tools", lambda: [empty_tool, replace(tool, name="etcd")])
     monkeypatch.setattr("lab.tools.progress.NEWS_SECONDS", 0)
     monkeypatch.setattr("lab.tools.build._compiled", lambda _: 815)
     # This compiler runs until the installer has reported its progress.
@@ -143,7 +143,7 @@ def test_an_installation_does_not_wait_for_an_unrelated_build(
 ) -> None:
     extra = replace(tool.executables[0], file=paths.BIN / "extra")
     on_demand_tool = replace(tool, name="extra", executables=[extra], on_demand=True)
-    monkeypatch.setattr(install, "makers_tools", lambda: [on_demand_tool])
+    monkeypatch.setattr(install, "upstream_tools", lambda: [on_demand_tool])
     monkeypatch.setattr(install, "own_programs", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install, "kubernetes_plugin", lambda: replace(tool, executables=[]))
     monkeypatch.setattr(install, "talos_plugin", lambda: replace(tool, executables=[]))
@@ -188,7 +188,7 @@ def test_only_the_virtualenv_is_installed_without_linux(
 def test_an_on_demand_tool_is_installed_on_first_use(
     tool: Tool, builds: Path, script: Script, lab_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(install, "makers_tools", lambda: [replace(tool, on_demand=True)])
+    monkeypatch.setattr(install, "upstream_tools", lambda: [replace(tool, on_demand=True)])
     # With the tool's name, these would take its lock, and it would get no launcher.
     other = replace(tool, name="other", executables=[])
     monkeypatch.setattr(install, "own_programs", lambda: other)

@@ -113,10 +113,10 @@ def pinned(module: str, directory: Path = _LAB) -> str:
 
 def catalog() -> list[Tool]:
     """Returns everything to install, in the order of installation."""
-    return [*makers_tools(), own_programs(), kubernetes_plugin(), talos_plugin()]
+    return [*upstream_tools(), own_programs(), kubernetes_plugin(), talos_plugin()]
 
 
-def makers_tools() -> list[Tool]:
+def upstream_tools() -> list[Tool]:
     """Returns the upstream tools."""
     kubernetes = pinned("k8s.io/kubernetes")
     newer = pinned("k8s.io/kubernetes", _NEWER)

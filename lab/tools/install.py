@@ -15,9 +15,9 @@ from lab.tools.catalog import (
     Tool,
     kubernetes_plugin,
     language_host,
-    makers_tools,
     own_programs,
     talos_plugin,
+    upstream_tools,
 )
 from lab.tools.download import Downloads
 from lab.tools.errors import InstallError
@@ -82,7 +82,7 @@ def install(only: set[str] | None = None, *, everything: bool = False, real: boo
     with locks.installation(), ThreadPoolExecutor(1) as executor:
         own = executor.submit(install_own_programs)
         try:
-            install_tools(makers_tools())
+            install_tools(upstream_tools())
             own.result()
             if real_nodes.NAME in (only or ()) or (
                 everything and real and not real_nodes.missing()

@@ -50,9 +50,9 @@ class TypeChange:
     new_type: str
     answer: str = "open: the step failed"
     has_booted: bool | None = None
-    way_back: list[str] = field(default_factory=list)
+    rollback_commands: list[str] = field(default_factory=list)
     """The advised commands that the run has used after a failed change."""
-    is_back: bool = False
+    is_rolled_back: bool = False
 
 
 @dataclass
@@ -76,11 +76,11 @@ class Report:
     def warnings(self) -> Iterator[str]:
         for change in self.type_changes:
             if change.has_booted is False:
-                commands = ", ".join(f"`{command}`" for command in change.way_back)
+                commands = ", ".join(f"`{command}`" for command in change.rollback_commands)
                 yield (
                     f"THE WORKER DID NOT BOOT after the change {change.old_type} -> "
                     f"{change.new_type}. The way back that Oxide prints "
-                    f"{'worked' if change.is_back else 'DID NOT FINISH'}: {commands}."
+                    f"{'worked' if change.is_rolled_back else 'DID NOT FINISH'}: {commands}."
                 )
 
     def text(self, verdict: str) -> str:

@@ -49,7 +49,7 @@ def change_type(cluster: Cluster, new_type: str) -> None:
     with recorder.step(f"return to {change.old_type} as Oxide advises"):
         _roll_back(cluster, change)
         _check(cluster, change.old_type)
-        change.is_back = True
+        change.is_rolled_back = True
     cluster.verify(f"return from {new_type}")
 
 
@@ -82,10 +82,10 @@ def _roll_back(cluster: Cluster, change: TypeChange) -> None:
         f"hcloud server poweroff {worker.id}": lambda: worker.power_off().wait_until_finished(),
         f"oxide replace {_WORKER}": lambda: cluster.run("bin/oxide", "replace", _WORKER, "--yes"),
     }
-    change.way_back.append(f"pulumi config set workerServerType {change.old_type}")
+    change.rollback_commands.append(f"pulumi config set workerServerType {change.old_type}")
     cluster.workspace.configure({"workerServerType": change.old_type})
     while True:
-        change.way_back.append("pulumi up")
+        change.rollback_commands.append("pulumi up")
         try:
             cluster.up({}, refresh=False)
         except CommandError as error:
@@ -93,7 +93,7 @@ def _roll_back(cluster: Cluster, change: TypeChange) -> None:
             if command is None:
                 raise
             cluster.recorder.record_failure(f"revert to {change.old_type}", error, diagnose=False)
-            change.way_back.append(command)
+            change.rollback_commands.append(command)
             repairs.pop(command)()
         else:
             return

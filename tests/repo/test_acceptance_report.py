@@ -27,7 +27,7 @@ def test_changed_and_unknown_hardware_is_not_reported_as_kept() -> None:
 
 
 def test_a_failed_rollback_is_at_the_top_of_the_report() -> None:
-    change = TypeChange("cx43", "cpx22", "NO", has_booted=False, way_back=["pulumi up"])
+    change = TypeChange("cx43", "cpx22", "NO", has_booted=False, rollback_commands=["pulumi up"])
 
     top = Report("api", type_changes=[change]).text("FAILED").partition("\n## ")[0]
 

@@ -11,7 +11,7 @@ from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.errors import OxideError
 from tests.acceptance import stock
 from tests.acceptance.offer import TIME_LIMIT_HOURS, Layout, Offer
@@ -32,7 +32,7 @@ def root() -> Iterator[str]:
 
 
 def _search(root: str, fault: dict[str, Any], options: Options = DEFAULTS, seconds=inf) -> Layout:
-    assert ask("POST", f"{root}/_lab/faults", fault)[0] < 300
+    assert send_request("POST", f"{root}/_lab/faults", fault)[0] < 300
     cloud = client(root)
     before = contents(cloud)
     try:

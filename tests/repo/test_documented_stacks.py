@@ -11,7 +11,7 @@ from oxide_components.commands.manual import pages
 from oxide_components.commands.stack_schema import schema_of_project
 from tests.support import ROOT
 from tests.support.recipes import ADDITION, code, config_of
-from tests.support.stack_files import SCHEMA, flagged
+from tests.support.stack_files import SCHEMA, schema_errors
 
 PAGES = pages()
 
@@ -23,7 +23,9 @@ def test_the_schema_accepts_the_yaml_blocks_of_the_manual():
     ]
 
     assert configs
-    assert [error for config in configs for error in flagged(SCHEMA, {"config": config})] == []
+    assert [
+        error for config in configs for error in schema_errors(SCHEMA, {"config": config})
+    ] == []
 
 
 def test_the_schema_accepts_the_config_set_commands_of_the_manual():
@@ -33,7 +35,9 @@ def test_the_schema_accepts_the_config_set_commands_of_the_manual():
     configs = [_stored_config(*shlex.split(command)) for command in commands]
 
     assert configs
-    assert [error for config in configs for error in flagged(SCHEMA, {"config": config})] == []
+    assert [
+        error for config in configs for error in schema_errors(SCHEMA, {"config": config})
+    ] == []
 
 
 def _stored_config(path, value):
@@ -54,4 +58,4 @@ def test_the_schema_accepts_the_committed_stack_files(file):
     content = yaml.safe_load(file.read_text())
 
     assert content["config"].keys() & schema["properties"]["config"]["properties"].keys()
-    assert flagged(schema, content) == []
+    assert schema_errors(schema, content) == []

@@ -24,8 +24,8 @@ from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.engine import Engine
 from tests.support.recording import JOIN, Recorder, Registration, record, resolve
 from tests.support.released import MOVED_TO_NODE, VERSIONS, golden
-from tests.support.removal_cluster import leaving_cluster, roster_props, start_run
-from tests.support.state_shape import cluster, merged, missing, shape
+from tests.support.removal_cluster import removal_cluster, roster_props, start_run
+from tests.support.state_shape import cluster, incompatible_properties, merged, shape
 
 RELEASED_STATE: Mapping[str, dict[str, Any]] = {
     version: json.loads(golden(version, "state").read_text()) for version in VERSIONS
@@ -134,7 +134,7 @@ def test_released_inputs_still_exist_and_secret_inputs_stay_secret(
     released = RELEASED_STATE[version][kind]
     resources = _current_resources(current_stack, kind, monkeypatch)
     inputs = merged(shape(inputs) for _, inputs, _ in resources)
-    removed = {f"{kind}.{name}" for name in missing(released["inputs"], inputs)}
+    removed = {f"{kind}.{name}" for name in incompatible_properties(released["inputs"], inputs)}
     # These keys are data: the UIDs of the workloads in the release's cluster.
     removed = {name for name in removed if not name.startswith("oxide:index:Rollout.baseline.")}
 
@@ -167,8 +167,8 @@ def test_a_preview_accepts_a_released_state_and_changes_no_node(
 def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
     version: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    nodes = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=2)
-    nodes.keeps_cordons = True
+    nodes = removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=2)
+    nodes.logs_cordons = True
     roster = DictLifeCycle(RosterLifeCycle())
     wanted = roster_props(3, 2)
     recorded = _as_released(wanted, RELEASED_STATE[version]["oxide:index:Roster"]["outputs"])
@@ -182,7 +182,7 @@ def test_the_roster_of_a_release_is_updated_once_and_touches_no_node(
 
     assert roster.diff("demo", recorded, inputs()).changes
     recorded = roster.update("demo", recorded, inputs()).outs
-    assert (nodes.done, nodes.labels) == ([], {})
+    assert (nodes.actions, nodes.labels) == ([], {})
 
     nodes.calls.clear()
     assert not roster.diff("demo", recorded, inputs()).changes
@@ -228,7 +228,9 @@ def test_the_stack_outputs_of_each_release_still_exist(
         for name, output in current_stack[1].outputs.items()
     }
 
-    assert missing(RELEASED_STATE[version]["outputs"]["outputs"], shape(outputs)) == []
+    assert (
+        incompatible_properties(RELEASED_STATE[version]["outputs"]["outputs"], shape(outputs)) == []
+    )
 
 
 @pytest.mark.parametrize("version", VERSIONS)
@@ -236,7 +238,7 @@ def test_a_worker_pool_accepts_the_join_output_of_each_release(version: str) -> 
     exported = RELEASED_STATE[version]["outputs"]["outputs"]["join"]
     known = {**JOIN, "network_gateway": "10.0.0.1", "pools": ["worker"]}
     join = _as_released(known, exported)
-    assert missing(exported, shape(join)) == []
+    assert incompatible_properties(exported, shape(join)) == []
 
     def build() -> None:
         secret_join: Any = pulumi.Output.secret(join)

@@ -12,7 +12,7 @@ _KEY = Ed25519PrivateKey.generate()
 _PEM = serialization.Encoding.PEM
 
 
-def day(days: int) -> str:
+def date_in(days: int) -> str:
     """The date `days` days from now."""
     return f"{datetime.now(UTC) + timedelta(days=days):%Y-%m-%d}"
 

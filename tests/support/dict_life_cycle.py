@@ -36,7 +36,7 @@ class Outs(dict[str, Any]):
         return dump(load(self._kind, self))[key]
 
 
-def whole(kind: type[Any], values: Mapping[str, Any]) -> dict[str, Any]:
+def with_placeholders(kind: type[Any], values: Mapping[str, Any]) -> dict[str, Any]:
     """The given properties, plus placeholders for the required ones that the test does not set."""
     return {**_required(kind), **values}
 
@@ -95,7 +95,7 @@ class DictLifeCycle:
 
     def _typed(self, values: Mapping[str, Any]) -> Any:
         kind = self._life_cycle.kind
-        return load(kind, {**whole(kind, values), "run": this_run()})
+        return load(kind, {**with_placeholders(kind, values), "run": this_run()})
 
     def _outs(self, values: Mapping[str, Any], result: Any) -> Outs:
         """The resulting state, without the properties that were neither given nor changed."""

@@ -13,7 +13,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.provider import cluster_access
 from oxide_components.provider.autoscaling import autoscaled_pool, new_nodes
-from tests.support.running_cluster import Living
+from tests.support.running_cluster import RunningCluster
 
 GROUP = node_group("demo", "worker")
 
@@ -49,9 +49,9 @@ def server(name: str, address: str, config: str = "", network: int = 7) -> Any:
 class Pool:
     """The fake cluster's three workers as autoscaled nodes. All but the last have an old config."""
 
-    def __init__(self, living: Living, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.living = living
-        self.cluster = living.cluster
+    def __init__(self, cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.cluster = cluster
+        self.fake = cluster.fake
         self.servers = [
             server(f"demo-worker-{i}", f"10.0.1.{i}", "old" if i < 3 else "new") for i in (1, 2, 3)
         ]
@@ -65,12 +65,12 @@ class Pool:
         """Pods on nodes."""
         self.hetzner_is_down = False
         """Whether Hetzner is unreachable."""
-        fakes: Any = self.cluster
+        fakes: Any = self.fake
         fakes.request = self._request
-        self._cluster_items, fakes.items = self.cluster.items, self._items
+        self._cluster_items, fakes.items = self.fake.items, self._items
         for module in (cluster_access, new_nodes):
-            monkeypatch.setattr(module, "Talosctl", lambda _: self.cluster)
-        monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.cluster)
+            monkeypatch.setattr(module, "Talosctl", lambda _: self.fake)
+        monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.fake)
         hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._list_servers))
         monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
         monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
@@ -85,11 +85,11 @@ class Pool:
 
     def _remove(self, server: Any) -> None:
         self.servers.remove(server)
-        self.cluster.done.append(f"remove {server.name}")
+        self.fake.actions.append(f"remove {server.name}")
 
     def _request(self, method: str, path: str, patch: Any = None, *_: str) -> tuple[int, bytes]:
         if method == "DELETE":
-            self.cluster.done.append(f"delete pod {path.rpartition('/pods/')[2]}")
+            self.fake.actions.append(f"delete pod {path.rpartition('/pods/')[2]}")
             return 200, b"{}"
         assert path.endswith("/deployments/cluster-autoscaler")
         if not self.node_groups:
@@ -99,7 +99,7 @@ class Pool:
             self.node_groups = [option.rpartition(":")[2] for option in container["command"]]
             self.replicas = patch["spec"]["replicas"]
             served = ", ".join(self.node_groups) if self.replicas else "nothing"
-            self.cluster.done.append(f"the autoscaler serves {served}")
+            self.fake.actions.append(f"the autoscaler serves {served}")
         return 200, json.dumps(self._deployment()).encode()
 
     def _items(self, path: str) -> list[dict[str, Any]]:
@@ -123,7 +123,7 @@ class Pool:
         }
 
     def props(self, **changes: Any) -> dict[str, Any]:
-        node_props = self.living.props("demo-cp-1")
+        node_props = self.cluster.props("demo-cp-1")
         return {
             **{key: node_props[key] for key in ("cluster_name", "control_planes")},
             "pool": "worker",

@@ -50,7 +50,7 @@ class FakeCluster(KubernetesApi):
         self.reporting: set[str] = set()
         self._reports = 0
         self.report_interval = timedelta(seconds=10)
-        self.done: list[str] = []
+        self.actions: list[str] = []
         self.recorded: list[dict[str, Any]] = []
         """The state that the engine saved for failed changes."""
         self.clock = clock or Clock()
@@ -86,7 +86,7 @@ class FakeCluster(KubernetesApi):
         self.outdated_pods: dict[str, str] = {}
         """The outdated version marker of each static pod, by pod name."""
         self.conflicts = 0
-        self.keeps_cordons = False
+        self.logs_cordons = False
         self.uncordon_fails = False
         """Whether uncordoning fails because the API has become unreachable."""
         self.calls: list[str] = []
@@ -138,7 +138,7 @@ class FakeCluster(KubernetesApi):
             case ["read", "/proc/sys/kernel/random/boot_id"]:
                 return f"boot-{self.boots[name]}\n"
             case ["reboot"]:
-                self.done.append(f"reboot {name}")
+                self.actions.append(f"reboot {name}")
                 self.reboot(name)
                 return ""
             case ["version"]:
@@ -192,7 +192,7 @@ class FakeCluster(KubernetesApi):
             case ["service", service, "start"]:
                 # Talos does not allow starting etcd through its API.
                 assert service == "kubelet"
-                self.done.append(f"start {service} {name}")
+                self.actions.append(f"start {service} {name}")
                 self.failed_services.pop(f"{service} {name}", None)
                 self.nodes[name]["status"]["conditions"] = [{"type": "Ready", "status": "True"}]
                 return ""
@@ -203,17 +203,17 @@ class FakeCluster(KubernetesApi):
             case ["etcd", "leave"]:
                 if self.leave_refused:
                     raise TalosError("talosctl etcd on node: etcdserver: unhealthy cluster")
-                self.done.append(f"leave {name}")
+                self.actions.append(f"leave {name}")
                 del self.members[name]
                 return ""
             case ["etcd", "remove-member", member]:
-                self.done.append(f"remove {member.removeprefix('id-')}")
+                self.actions.append(f"remove {member.removeprefix('id-')}")
                 del self.members[member.removeprefix("id-")]
                 return ""
             case ["reset"]:
                 graceful = "graceful" if "--graceful=true" in args else "hard"
                 assert "--reboot=false" in args
-                self.done.append(f"reset {name} {graceful}")
+                self.actions.append(f"reset {name} {graceful}")
                 del self.alive[node]
                 return ""
         raise AssertionError(words)
@@ -225,7 +225,7 @@ class FakeCluster(KubernetesApi):
         if self.images_missing:
             raise TalosError(f"talosctl upgrade on node: failed to pull image {image}: not found")
         version = image.rpartition(":")[2]
-        self.done.append(f"upgrade {name} {version}")
+        self.actions.append(f"upgrade {name} {version}")
         self.other_slot[name] = self.installed.get(name, self.versions[name])
         self.installed[name] = version
         return ""
@@ -298,7 +298,7 @@ class FakeCluster(KubernetesApi):
                 "error applying new configuration: rpc error: code = InvalidArgument desc = this config change can't be "
                 f"applied in immediate mode\ndiff: {config}",
             )
-        self.done.append(f"apply {name} {mode}")
+        self.actions.append(f"apply {name} {mode}")
         self.staged.pop(name, None)
         self.kubelet_starts[name] += mode == "no-reboot" and name not in self.dead_kubelets
         (self.configs if mode == "no-reboot" else self.staged)[name] = config
@@ -362,7 +362,7 @@ class FakeCluster(KubernetesApi):
         assert patch["metadata"]["resourceVersion"] == version, "nobody else's change may get lost"
         node["metadata"]["resourceVersion"] = str(int(version) + 1)
         node["spec"].update(patch["spec"])
-        self.done.append(f"taints {name}")
+        self.actions.append(f"taints {name}")
         return True
 
     def items(self, path: str) -> list[dict[str, Any]]:
@@ -414,13 +414,13 @@ class FakeCluster(KubernetesApi):
             node["metadata"]["annotations"][CORDONED] = "true"
         else:
             node["metadata"]["annotations"].pop(CORDONED, None)
-        if self.keeps_cordons:
-            self.done.append(f"{'' if unschedulable else 'un'}cordon {name}")
+        if self.logs_cordons:
+            self.actions.append(f"{'' if unschedulable else 'un'}cordon {name}")
         return True
 
     def delete_node(self, name: str) -> None:
         if self.nodes.pop(name, None):
-            self.done.append(f"delete {name}")
+            self.actions.append(f"delete {name}")
 
     # Hetzner
 
@@ -429,7 +429,7 @@ class FakeCluster(KubernetesApi):
         is_running = name in self.alive.values()
         if name not in self.addresses or is_running == on:
             return False
-        self.done.append(f"power {'on' if on else 'off'} {name}")
+        self.actions.append(f"power {'on' if on else 'off'} {name}")
         address = self.addresses[name]
         if on:
             self.alive[address] = name

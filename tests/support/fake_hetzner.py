@@ -94,21 +94,21 @@ class FakeServer:
             raise failing
 
     def shutdown(self) -> "FakeServer":
-        self._cluster.done.append(f"shut down {self._name}")
+        self._cluster.actions.append(f"shut down {self._name}")
         if self.shuts_down:
             self._cluster.alive.pop(self._address)
             self._cluster.clock.after(5, self._off)
         return self
 
     def power_off(self) -> "FakeServer":
-        self._cluster.done.append(f"power off {self._name}")
+        self._cluster.actions.append(f"power off {self._name}")
         self._cluster.alive.pop(self._address, None)
         self._off()
         return self
 
     def power_on(self) -> "FakeServer":
         assert self.status == "off"
-        self._cluster.done.append(f"power on {self._name}")
+        self._cluster.actions.append(f"power on {self._name}")
         self._on()
         return self
 
@@ -120,7 +120,7 @@ class FakeServer:
             return self
         if self.refusal is not None:
             raise self.refusal
-        self._cluster.done.append(f"{self.server_type.name} -> {server_type.name}")
+        self._cluster.actions.append(f"{self.server_type.name} -> {server_type.name}")
         self.server_type = SimpleNamespace(name=server_type.name, architecture="x86")
         if self.starts_after_change:
             self._on()

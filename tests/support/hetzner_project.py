@@ -6,7 +6,7 @@ from hcloud.images import Image
 from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
-from lab.hetzner.testing import ask
+from lab.hetzner.testing import send_request
 from oxide_components.common.facts import naming
 from tests.support.hetzner_steps import client
 
@@ -18,8 +18,8 @@ class Hetzner:
         self._root = root
         self.client = client(root)
 
-    def plan(self, fault: dict[str, Any]) -> None:
-        assert ask("POST", f"{self._root}/_lab/faults", fault)[0] == 201
+    def inject_fault(self, fault: dict[str, Any]) -> None:
+        assert send_request("POST", f"{self._root}/_lab/faults", fault)[0] == 201
 
     def add(self, name: str, server_type: str, labels: dict[str, str]) -> None:
         self.client.servers.create(
@@ -38,5 +38,5 @@ class Hetzner:
         return [server.name for server in self.client.servers.get_all()]
 
     def orders(self) -> int:
-        counts = ask("GET", f"{self._root}/_lab/requests")[1]["requests"]
+        counts = send_request("GET", f"{self._root}/_lab/requests")[1]["requests"]
         return int(counts.get("POST /servers", 0))

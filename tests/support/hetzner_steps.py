@@ -23,7 +23,7 @@ def client(root: str) -> Client:
     return Client(TOKEN, api_endpoint=f"{root}/v1", poll_interval=0.01, poll_max_retries=6000)
 
 
-def finish(*actions: BoundAction | None) -> None:
+def wait_for_actions(*actions: BoundAction | None) -> None:
     """Wait until the actions have succeeded."""
     for action in actions:
         if action is not None:
@@ -40,7 +40,7 @@ def new_server(cloud: Client, name: str, **options: Any) -> BoundServer:
     image = options.pop("image", None) or talos(cloud)
     options = {"location": Location("nbg1"), "labels": LABELS, "image": image, **options}
     created = cloud.servers.create(name, ServerType("cx33"), **options)
-    finish(created.action, *created.next_actions)
+    wait_for_actions(created.action, *created.next_actions)
     return cloud.servers.get_by_id(created.server.id)
 
 
@@ -48,11 +48,11 @@ def new_network(cloud: Client, *subnets: str, ip_range: str = "10.0.0.0/21") -> 
     """A network with these subnets."""
     network = cloud.networks.create("lab", ip_range)
     for subnet in subnets:
-        finish(network.add_subnet(NetworkSubnet(subnet, "cloud", "eu-central")))
+        wait_for_actions(network.add_subnet(NetworkSubnet(subnet, "cloud", "eu-central")))
     return cloud.networks.get_by_id(network.id)
 
 
-def refusal(call: Any, *args: Any, **options: Any) -> str:
+def api_error_code(call: Any, *args: Any, **options: Any) -> str:
     """The code of the error that the call must end with."""
     with pytest.raises(APIException) as caught:
         call(*args, **options)

@@ -11,7 +11,7 @@ from tests.support.etcd_files import SNAPSHOT
 
 from .clock import Clock
 from .fake_cluster import FakeCluster
-from .running_cluster import Living, config_of
+from .running_cluster import RunningCluster, config_of
 
 _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 
@@ -60,7 +60,7 @@ class MixedCluster(FakeCluster):
                 finally:
                     self.leader = leader
             case ["etcd", "snapshot", file]:
-                self.done.append(f"snapshot of etcd {self.etcd.cluster_version}")
+                self.actions.append(f"snapshot of etcd {self.etcd.cluster_version}")
                 Path(file).write_bytes(SNAPSHOT)
                 return ""
             case ["upgrade-k8s"]:
@@ -72,7 +72,7 @@ class MixedCluster(FakeCluster):
                 for line in self.upgrade_output if progress else ():
                     progress(line)
                 self.has_pruned = "--manifests-no-prune" not in args
-                self.done.append(f"upgrade Kubernetes to {version}")
+                self.actions.append(f"upgrade Kubernetes to {version}")
                 return ""
         return super().run(*args, node=node, endpoint=endpoint, timeout=timeout)
 
@@ -112,10 +112,10 @@ class MixedCluster(FakeCluster):
         return node
 
 
-def use_mixed_nodes(living: Living) -> MixedCluster:
+def use_mixed_nodes(cluster: RunningCluster) -> MixedCluster:
     """Replace the fixture's uniform nodes with nodes that differ."""
-    fake = MixedCluster(control_planes=3, workers=3, clock=living.cluster.clock)
-    fake.keeps_cordons = True
+    fake = MixedCluster(control_planes=3, workers=3, clock=cluster.fake.clock)
+    fake.logs_cordons = True
     fake.configs = {name: config_of(name) for name in fake.nodes}
-    living.cluster = fake
+    cluster.fake = fake
     return fake

@@ -34,7 +34,7 @@ class ObjectStorage(ThreadingHTTPServer):
 
     Attributes:
         buckets: Objects of each bucket.
-        loses: Number of bytes that are silently dropped from the end of each upload.
+        dropped_bytes: Number of bytes that are silently dropped from the end of each upload.
         refuses: An error code for every upload, such as QuotaExceeded. Empty for none.
         secret_key: The key that signatures are checked with.
         requests: Method and path of every request.
@@ -45,7 +45,7 @@ class ObjectStorage(ThreadingHTTPServer):
     def __init__(self, *buckets: str) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.buckets: dict[str, dict[str, bytes]] = {name: {} for name in buckets}
-        self.loses = 0
+        self.dropped_bytes = 0
         self.refuses = ""
         self.secret_key = SECRET_KEY
         self._uploads = 0
@@ -88,7 +88,7 @@ class _Handler(BaseHTTPRequestHandler):
         if self.headers.get("Content-MD5", checksum := _checksum(body)) != checksum:
             self._respond_with_error(400, "BadDigest")
             return
-        self.server.put(bucket, key, body[: len(body) - self.server.loses])
+        self.server.put(bucket, key, body[: len(body) - self.server.dropped_bytes])
         self._respond(200, ETag=f'"{hashlib.md5(body, usedforsecurity=False).hexdigest()}"')
 
     def do_HEAD(self) -> None:

@@ -18,7 +18,7 @@ output = pulumi.Output.from_input
 secret = pulumi.Output.secret
 
 
-def everything(wrap: Wrap) -> dict[str, Any]:
+def wrapped_arguments(wrap: Wrap) -> dict[str, Any]:
     """Arguments in which each setting that may be an Output has been passed through `wrap`."""
     values = {"values": {"podLabels": {"team": wrap("a")}}}
     pool = {

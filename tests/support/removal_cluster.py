@@ -79,7 +79,7 @@ class RemovalCluster(FakeCluster):
 
         def delete() -> Any:
             del self.addresses[name]
-            self.done.append(f"delete the server of {name}")
+            self.actions.append(f"delete the server of {name}")
             return SimpleNamespace(status="success", wait_until_finished=lambda: None)
 
         return SimpleNamespace(
@@ -105,7 +105,7 @@ def labels_of(node: str) -> dict[str, str]:
     return naming.labels(cluster, pool=pool, index=int(index), generation=number)
 
 
-def leaving_cluster(
+def removal_cluster(
     monkeypatch: pytest.MonkeyPatch, directory: Path, *, control_planes: int, workers: int
 ) -> RemovalCluster:
     """Connect the roster to a fake cluster, with all waits disabled."""
@@ -137,7 +137,7 @@ def fake_rebuilds(monkeypatch: pytest.MonkeyPatch, cluster: FakeCluster) -> None
     def rebuild(node: ManagedNode) -> None:
         node.record(Do.REBUILD)
         cluster.power("demo", node.name, on=True)
-        cluster.done[-1] = f"rebuild {node.name}"
+        cluster.actions[-1] = f"rebuild {node.name}"
 
     monkeypatch.setitem(executor._ACTIONS, Do.REBUILD, rebuild)
 

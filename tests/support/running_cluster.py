@@ -29,7 +29,7 @@ LABELS: dict[str, Any] = {"nodeLabels": {"tier": "planted-value"}}
 NEEDS_REBOOT: dict[str, Any] = {"udev": {"rules": ["planted-value"]}}
 
 
-class Owner(DictLifeCycle):
+class NodeWithConfig(DictLifeCycle):
     """A `Node`, preceded by the `NodeConfig` that declares its `machine_configuration`."""
 
     def __init__(self) -> None:
@@ -60,45 +60,45 @@ def _without_config(inputs):
     return {key: value for key, value in inputs.items() if key != "machine_configuration"}
 
 
-class Living:
+class RunningCluster:
     """A cluster of three control planes and three workers, and one run of Oxide on it."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, directory: Any) -> None:
-        self.cluster = FakeCluster(control_planes=3, workers=3)
-        self.cluster.keeps_cordons = True
-        self.cluster.configs = {name: config_of(name) for name in self.cluster.nodes}
-        self.said: list[str] = []
+        self.fake = FakeCluster(control_planes=3, workers=3)
+        self.fake.logs_cordons = True
+        self.fake.configs = {name: config_of(name) for name in self.fake.nodes}
+        self.messages: list[str] = []
         self.progress: list[str] = []
         self.recorded: list[tuple[str, dict[str, Any], str]] = []
         # Use a private lock directory, so that concurrent test runs do not block each other.
         monkeypatch.setattr("tempfile.tempdir", str(directory))
         monkeypatch.setattr("time.sleep", self._sleep)
-        monkeypatch.setattr("time.monotonic", lambda: self.cluster.clock.now)
+        monkeypatch.setattr("time.monotonic", lambda: self.fake.clock.now)
         for module in (cluster_access, config_change, node):
             monkeypatch.setattr(module, "Talosctl", self._talosctl)
         for module in (loop, config_change, restarts, node):
             monkeypatch.setattr(module, "KubernetesApi", self._kubernetes_api)
         monkeypatch.setattr(progress, "_log", self._log)
         monkeypatch.setattr(node_update, "UnfinishedError", self._unfinished)
-        self.server = FakeServer(self.cluster, "demo-worker-1")
+        self.server = FakeServer(self.fake, "demo-worker-1")
         """The fake server for all nodes, unless a test sets its own."""
         monkeypatch.setattr(hetzner_api, "client", lambda *_options: self.server)
 
     def _sleep(self, seconds: float) -> None:
         """Oversleep by up to 2% of the elapsed time, so that a long wait takes fewer polls."""
-        clock = self.cluster.clock
+        clock = self.fake.clock
         clock.sleep(max(seconds, clock.now / 50))
 
     def _talosctl(self, talosconfig: str) -> FakeCluster:
         assert talosconfig == "planted-talosconfig"
-        return self.cluster
+        return self.fake
 
     def _kubernetes_api(self, kubeconfig: str, timeout: float = 10) -> FakeCluster:
         assert kubeconfig == "planted-kubeconfig"
-        return self.cluster
+        return self.fake
 
     def _log(self, _urn: str | None, text: str, *, ephemeral: bool, severity: Any) -> None:
-        (self.progress if ephemeral else self.said).append(text)
+        (self.progress if ephemeral else self.messages).append(text)
 
     def _unfinished(self, reason: str, recorded: Properties) -> UnfinishedError:
         self.recorded.append((recorded.id, dump(recorded), reason))
@@ -117,7 +117,7 @@ class Living:
             "role": "control-plane" if pool == "cp" else "worker",
             "pool": pool,
             "server_id": "11",
-            "private_address": self.cluster.addresses[name],
+            "private_address": self.fake.addresses[name],
             "public_address": f"192.0.2.{index}" if pool == "cp" else f"192.0.2.10{index}",
             "cluster_name": "demo",
             "control_planes": [
@@ -142,7 +142,7 @@ class Living:
             "talos_version": "v1.13.9",
             "schematic_id": "abc",
             "held": "",
-            "machine_configuration": self.cluster.configs[name],
+            "machine_configuration": self.fake.configs[name],
             "urn": "",
             **changes,
         }
@@ -153,7 +153,7 @@ class Living:
 
     def texts(self) -> Iterator[str]:
         """All text that is shown to users."""
-        yield from (*self.said, *self.progress, *(reason for _, _, reason in self.recorded))
+        yield from (*self.messages, *self.progress, *(reason for _, _, reason in self.recorded))
 
 
 def config_of(name: str, *, kubernetes: str = "v1.35.4", **machine: Any) -> str:
@@ -172,9 +172,12 @@ def config_of(name: str, *, kubernetes: str = "v1.35.4", **machine: Any) -> str:
     return go_yaml.dump_all([main, hostname])
 
 
-def update(living: Living, name: str, **changes: Any) -> dict[str, Any]:
+def update(cluster: RunningCluster, name: str, **changes: Any) -> dict[str, Any]:
     """Update the node as the engine does, and return the resulting state."""
-    return Owner().update(name, living.props(name), living.props(name, **changes)).outs or {}
+    return (
+        NodeWithConfig().update(name, cluster.props(name), cluster.props(name, **changes)).outs
+        or {}
+    )
 
 
 def config(name: str, **machine: Any) -> dict[str, str]:
@@ -193,7 +196,7 @@ def taints(*keys: str) -> dict[str, Any]:
     }
 
 
-def set_not_ready(living: Living, name: str) -> None:
-    living.cluster.nodes[name]["status"]["conditions"] = [
+def set_not_ready(cluster: RunningCluster, name: str) -> None:
+    cluster.fake.nodes[name]["status"]["conditions"] = [
         {"type": "Ready", "status": "False", "message": "no network"}
     ]

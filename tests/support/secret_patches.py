@@ -43,7 +43,7 @@ peers:
 """
 """A plain patch that a running node accepts without a reboot."""
 
-OF_CONTROL_PLANES = """\
+CONTROL_PLANE_PATCH = """\
 machine:
   env: { https_proxy: "http://proxy.example.com:3128", LICENCE: planted-env }
   files:

@@ -17,6 +17,6 @@ def stack_file(path: str, value: Any) -> dict[str, Any]:
     return {"config": value}
 
 
-def flagged(schema: dict[str, Any], stack_file: object) -> list[str]:
+def schema_errors(schema: dict[str, Any], stack_file: object) -> list[str]:
     """Return the messages about a stack file's content."""
     return [error.message for error in Draft7Validator(schema).iter_errors(stack_file)]

@@ -74,7 +74,7 @@ def merged(shapes: Iterable[Any]) -> Any:
     return union
 
 
-def missing(released: Any, current: Any, prefix: str = "") -> list[str]:
+def incompatible_properties(released: Any, current: Any, prefix: str = "") -> list[str]:
     """List the properties that were removed or changed type. Additions are allowed."""
     if isinstance(released, dict) and isinstance(current, dict):
         removed = [f"{prefix}{key}" for key in released if key not in current]
@@ -82,10 +82,12 @@ def missing(released: Any, current: Any, prefix: str = "") -> list[str]:
         return removed + [
             path
             for key in common_keys
-            for path in missing(released[key], current[key], f"{prefix}{key}.")
+            for path in incompatible_properties(released[key], current[key], f"{prefix}{key}.")
         ]
     if isinstance(released, list) and isinstance(current, list):
-        return missing(released[0], current[0], prefix) if released and current else []
+        return (
+            incompatible_properties(released[0], current[0], prefix) if released and current else []
+        )
     if "null" in (released, current):
         return []
     if isinstance(released, str) and isinstance(current, str):
@@ -103,7 +105,7 @@ def unwrap_secrets(value: Any) -> Any:
     return [unwrap_secrets(entry) for entry in value] if isinstance(value, list) else value
 
 
-def of_state(state: str) -> dict[str, Any]:
+def shape_of_state(state: str) -> dict[str, Any]:
     """The shape of a decrypted state export, by resource type, and of the stack's outputs."""
     resources = json.loads(state)["deployment"]["resources"]
     shapes_by_type: dict[str, Any] = {}

@@ -29,7 +29,7 @@ class StoredObjects:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.objects: dict[str, dict[str, Any]] = {}
-        self.silent: set[str] = set()
+        self.unreachable: set[str] = set()
         """The unreachable servers."""
         self.post_status = 201
         monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
@@ -61,7 +61,7 @@ class StoredObjects:
     def _answer(
         self, server: str, method: str, url: str, body: Any = None, *_: object
     ) -> tuple[int, bytes]:
-        if server in self.silent:
+        if server in self.unreachable:
             raise TimeoutError("timed out")
         path, _, query = url.partition("?")
         if method == "POST":

@@ -9,7 +9,7 @@ import pytest
 from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
-from lab.hetzner.testing import TOKEN, ask
+from lab.hetzner.testing import TOKEN, send_request
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey import cluster
@@ -148,12 +148,12 @@ class SurveyedCluster:
         return self.kubernetes.objects[f"/api/v1/nodes/{name}"]
 
     def close_firewall(self, how: str = "refuses") -> None:
-        self.kubernetes.silent |= {f"https://{host}:6443" for host in self.hosts}
+        self.kubernetes.unreachable |= {f"https://{host}:6443" for host in self.hosts}
         for machine in self.talos.values():
             machine[how] = True
 
     def fault(self, **fields: Any) -> None:
-        assert ask("POST", f"{self._root}/_lab/faults", fields)[0] < 300
+        assert send_request("POST", f"{self._root}/_lab/faults", fields)[0] < 300
 
     def run(self, *arguments: str) -> tuple[int, str]:
         secret = {"4dabf18193072939515e22adb298388d": "x"}

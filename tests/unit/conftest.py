@@ -14,7 +14,7 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import ClusterArgs, JoinArgs
 from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
-from tests.support.running_cluster import Living
+from tests.support.running_cluster import RunningCluster
 from tests.support.surveyed_cluster import SurveyedCluster, set_date
 
 
@@ -27,7 +27,7 @@ def _shared_s3_models() -> Iterator[None]:
 
 
 @pytest.fixture
-def cluster() -> ClusterArgs:
+def cluster_args() -> ClusterArgs:
     """Facts of a cluster with three control planes."""
     return cast(ClusterArgs, dict(FACTS))
 
@@ -45,9 +45,9 @@ def client_configuration() -> dict[str, str]:
 
 
 @pytest.fixture
-def living(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Living:
+def cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> RunningCluster:
     """A running fake cluster with a fake clock."""
-    return Living(monkeypatch, tmp_path)
+    return RunningCluster(monkeypatch, tmp_path)
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ def _touch(file: Path) -> None:
 
 
 @pytest.fixture(autouse=True)
-def project(_plain_command: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def project(_fixed_command_name: None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A project that has Oxide only in its virtual environment."""
     for name in ("Pulumi.yaml", ".venv/bin/oxide"):
         _touch(tmp_path / name)

@@ -20,7 +20,7 @@ from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
 from oxide_components.provider.resource_types import LIFE_CYCLES, RESOURCES
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import whole
+from tests.support.dict_life_cycle import with_placeholders
 from tests.support.recording import record
 
 _TOY = """
@@ -335,6 +335,6 @@ def test_secret_properties_are_registered_as_secret_outputs(
     resource: type[Resource],
 ) -> None:
     kind = resource.life_cycle.kind
-    registration = record(lambda: resource("x", load(kind, whole(kind, {})))).named("x")
+    registration = record(lambda: resource("x", load(kind, with_placeholders(kind, {})))).named("x")
 
     assert registration.secret_outputs >= set(_secrets(resource))

@@ -14,12 +14,12 @@ from hcloud.locations import Location
 from hcloud.networks import BoundNetwork, NetworkSubnet
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.hetzner_steps import client, finish, refusal
+from tests.support.hetzner_steps import api_error_code, client, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
@@ -45,7 +45,7 @@ def service(cloud: Client) -> tuple[BoundNetwork, BoundLoadBalancer]:
         network=network,
         labels={SERVICE_LABEL: "1"},
     )
-    finish(created.action)
+    wait_for_actions(created.action)
     return network, created.load_balancer
 
 
@@ -56,12 +56,12 @@ def test_a_load_balancer_blocks_subnet_and_network_deletion_until_it_is_deleted(
     (subnet,) = network.subnets
     action = balancer.delete().action
     assert action.status == "running"
-    assert refusal(network.delete_subnet, subnet) == "service_error"
-    assert refusal(network.delete) == "service_error"
-    assert refusal(balancer.delete) == "locked"
-    finish(action)
+    assert api_error_code(network.delete_subnet, subnet) == "service_error"
+    assert api_error_code(network.delete) == "service_error"
+    assert api_error_code(balancer.delete) == "locked"
+    wait_for_actions(action)
     assert slow_cloud.load_balancers.get_all() == []
-    finish(network.delete_subnet(subnet))
+    wait_for_actions(network.delete_subnet(subnet))
 
 
 def test_the_subnet_can_be_deleted_right_after_the_cloud_cleanup(
@@ -78,16 +78,16 @@ def test_the_subnet_can_be_deleted_right_after_the_cloud_cleanup(
         "delete_volumes": False,
     }
     DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", props)
-    finish(network.delete_subnet(subnet))
+    wait_for_actions(network.delete_subnet(subnet))
 
 
 def test_a_load_balancer_whose_deletion_fails_stays(root: str, cloud: Client) -> None:
     _, balancer = service(cloud)
-    ask("POST", f"{root}/_lab/faults", {"kind": "action_fails", "path": "/load_balancers"})
+    send_request("POST", f"{root}/_lab/faults", {"kind": "action_fails", "path": "/load_balancers"})
     with pytest.raises(ActionFailedException):
-        finish(balancer.delete().action)
+        wait_for_actions(balancer.delete().action)
     assert [left.id for left in cloud.load_balancers.get_all()] == [balancer.id]
-    finish(balancer.delete().action)
+    wait_for_actions(balancer.delete().action)
     assert cloud.load_balancers.get_all() == []
 
 

@@ -10,7 +10,7 @@ from lab.instance import Lab
 from tests.lab.helpers.nat_gateway import nat_gateway, own_network, up_with_gateway
 from tests.lab.helpers.node_events import of_stack
 from tests.lab.helpers.stacks import Stack
-from tests.support.hetzner_steps import finish
+from tests.support.hetzner_steps import wait_for_actions
 from tests.support.soak import only_in_soak
 
 NAT = "10.0.2.2"
@@ -96,7 +96,7 @@ def test_nodes_without_a_route_to_the_internet_pull_no_images(
 
     # Existing nodes keep working without the route, but new nodes cannot start.
     route = NetworkRoute("0.0.0.0/0", NAT)
-    finish(own_network(stack, 3).delete_route(route))
+    wait_for_actions(own_network(stack, 3).delete_route(route))
     stack.set("workers", "2")
     stack.set("rollout.nodeTimeout", "20")
     failed = stack.run("up", "--yes", "--skip-preview")

@@ -4,13 +4,13 @@ import re
 import shlex
 
 from tests.lab.helpers.stacks import TRACEBACK, Stack
-from tests.support.hetzner_steps import finish
+from tests.support.hetzner_steps import wait_for_actions
 
 
 def delete_firewall(stack: Stack, role: str) -> None:
     firewall = stack.cloud.firewalls.get_by_name(f"{stack.name}-{role}")
     if firewall.applied_to:
-        finish(*firewall.remove_from_resources(firewall.applied_to))
+        wait_for_actions(*firewall.remove_from_resources(firewall.applied_to))
     firewall.delete()
 
 

@@ -14,7 +14,7 @@ from hcloud.servers import BoundServer
 
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack
-from tests.support.hetzner_steps import finish
+from tests.support.hetzner_steps import wait_for_actions
 
 
 def own_network(stack: Stack, subnets: int) -> BoundNetwork:
@@ -47,14 +47,14 @@ def nat_gateway(cloud: Client, network: BoundNetwork, address: str) -> BoundServ
     """
     subnet = IPv4Network(f"{address}/24", strict=False)
     if str(subnet) not in {existing.ip_range for existing in network.subnets or ()}:
-        finish(network.add_subnet(NetworkSubnet(str(subnet), "cloud", "eu-central")))
+        wait_for_actions(network.add_subnet(NetworkSubnet(str(subnet), "cloud", "eu-central")))
     created = cloud.servers.create(
         f"nat-{network.name}",
         ServerType("cx33"),
         Image(name="ubuntu-24.04"),
         location=Location("nbg1"),
     )
-    finish(created.action, *created.next_actions)
+    wait_for_actions(created.action, *created.next_actions)
     server = cloud.servers.get_by_id(created.server.id)
-    finish(server.attach_to_network(network, ip=address))
+    wait_for_actions(server.attach_to_network(network, ip=address))
     return server

@@ -26,7 +26,7 @@ from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.stacks import Stack
 from tests.support import ROOT
 from tests.support.released import LAST, MOVED_TO_NODE, WHEELS, golden
-from tests.support.state_shape import cluster, missing, of_state
+from tests.support.state_shape import cluster, incompatible_properties, shape_of_state
 from tests.support.vault import vault
 
 WITH_OLD_FLAG = ("0.1.0", "0.2.0")
@@ -107,7 +107,7 @@ def untouched_nodes(
     traffic `is_encrypted`, Cilium's pods may restart for the releases that enabled XDP.
     """
     before = last_order(stack.lab)
-    recorded = of_state(stack.state(plain=True))
+    recorded = shape_of_state(stack.state(plain=True))
     servers = {server.id for server in stack.cloud.servers.get_all()}
     yield
     assert {server.id for server in stack.cloud.servers.get_all()} == servers
@@ -124,7 +124,7 @@ def untouched_nodes(
     assert events == []
     moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}
     moved.add("oxide:index:Repairs")
-    assert set(missing(recorded, of_state(stack.state(plain=True)))) <= moved
+    assert set(incompatible_properties(recorded, shape_of_state(stack.state(plain=True)))) <= moved
 
 
 def main(version: str) -> None:
@@ -135,7 +135,7 @@ def main(version: str) -> None:
         project.mkdir()
         with running(Path(folder, "state")) as lab:
             stack = released_stack(lab, project, version, "full")
-            recorded = json.dumps(of_state(stack.state(plain=True)), indent=1)
+            recorded = json.dumps(shape_of_state(stack.state(plain=True)), indent=1)
             golden(version, "state").write_text(f"{recorded}\n")
             stack.destroy()
 

@@ -7,7 +7,7 @@ from tests.lab.helpers.stacks import Stack
 
 
 def requests_without_changes(stack: Stack) -> Counter[str]:
-    api.forget_requests(stack.lab)
+    api.reset_request_counts(stack.lab)
     assert stack.up().changes == {}
     requests = api.call(stack.lab, "GET", "/_lab/requests")["requests"]
     print(requests)

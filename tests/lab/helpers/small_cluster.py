@@ -63,7 +63,9 @@ def make_cluster(lab: NodeLab, tmp_path_factory: pytest.TempPathFactory) -> Clus
     return cluster
 
 
-def complains(lab: NodeLab, cluster: Cluster, server: int, node: str, reason: str) -> None:
+def wait_for_logged_reason(
+    lab: NodeLab, cluster: Cluster, server: int, node: str, reason: str
+) -> None:
     """
     Wait until Talos logs this reason. It uses dmesg, except in a container, which cannot write
     there.

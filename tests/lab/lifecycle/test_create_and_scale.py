@@ -33,7 +33,7 @@ from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.nodes.connection import issued_kubeconfig
 from tests.lab.helpers.stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, run_shell
 from tests.support import ROOT, recipes, vault
-from tests.support.documented_commands import position, runnable
+from tests.support.documented_commands import run_order, runnable
 from tests.support.sdk import SDK_LABELS_FRAMES
 
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]
@@ -283,7 +283,7 @@ def test_documented_commands_work_as_printed(stack: Stack) -> None:
     }
     places = runnable()
     failures = []
-    for command in sorted(places, key=position):
+    for command in sorted(places, key=run_order):
         script = command
         for placeholder, value in placeholders.items():
             script = script.replace(placeholder, value)

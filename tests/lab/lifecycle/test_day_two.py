@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from lab.api import plan_fault
+from lab.api import inject_fault
 from tests.lab.helpers import node_events
 from tests.lab.helpers.availability import (
     APPLICATION,
@@ -78,7 +78,7 @@ def test_recover_finishes_an_upgrade_that_was_killed_during_a_reboot(stack: Stac
     stack.unset("rollout.canary")
     second = CONTROL_PLANES[1]
     # The node is still down when `recover` starts.
-    plan_fault(stack.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
+    inject_fault(stack.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
     start = node_events.last_order(stack.lab)
 
     def is_down(stack: Stack) -> bool:

@@ -15,7 +15,7 @@ import pytest
 from lab import api
 from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
 from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
-from tests.support.hetzner_steps import finish
+from tests.support.hetzner_steps import wait_for_actions
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def test_a_failed_first_up_leaves_nothing_after_a_destroy(
     new_cluster: Callable[[str, int], Stack],
 ) -> None:
     stack = new_cluster("nostock", 1)
-    api.plan_fault(stack.lab, {"kind": "no_stock", "count": 1})
+    api.inject_fault(stack.lab, {"kind": "no_stock", "count": 1})
     run = stack.run("up", "--yes", "--skip-preview")
     assert run.code != 0
     assert "resource_unavailable" in run.text
@@ -54,7 +54,7 @@ def test_a_cluster_that_was_never_bootstrapped_is_destroyed(
     new_cluster: Callable[[str, int], Stack],
 ) -> None:
     stack = new_cluster("unborn", 1)
-    api.plan_fault(stack.lab, {"kind": "never_boots", "server": "unborn-cp-1"})
+    api.inject_fault(stack.lab, {"kind": "never_boots", "server": "unborn-cp-1"})
     process = stack.start("up", "--yes", "--skip-preview")
     deadline = time.monotonic() + 120
     while len(stack.cloud_objects().get("servers", [])) < 2:
@@ -88,9 +88,9 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     assert "`pulumi up --refresh`" in assert_refused(stack, "up")
 
     # The hcloud provider fails on these, so the destroy stops.
-    finish(balancer.detach_from_network(network), control_plane.power_off())
+    wait_for_actions(balancer.detach_from_network(network), control_plane.power_off())
     ipv6 = control_plane.public_net.primary_ipv6
-    finish(ipv6.unassign())
+    wait_for_actions(ipv6.unassign())
     ipv6.delete()
     urns = {resource["urn"] for resource in stack.resources()}
     assert_refused(stack, "destroy")
@@ -98,10 +98,10 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     refresh_as_advised(stack, "firewall holes-worker", "of holes-api", "::1 of holes-cp-1")
 
     # These need no refresh.
-    finish(cloud.servers.get_by_name("holes-worker-1").delete(), balancer.delete().action)
+    wait_for_actions(cloud.servers.get_by_name("holes-worker-1").delete(), balancer.delete().action)
     cloud.placement_groups.get_by_name("holes-worker-1").delete()
     ipv4 = control_plane.public_net.primary_ipv4
-    finish(ipv4.unassign(), network.delete_subnet(network.subnets[-1]))
+    wait_for_actions(ipv4.unassign(), network.delete_subnet(network.subnets[-1]))
     (key,) = cloud.ssh_keys.get_all(label_selector="cluster=holes")
     (snapshot,) = cloud.images.get_all(label_selector="cluster=holes")
     for hetzner_object in (ipv4, key, snapshot, network):

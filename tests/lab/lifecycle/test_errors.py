@@ -201,7 +201,7 @@ def test_a_cluster_whose_api_server_hangs_is_destroyed_in_time(stack: Stack) -> 
     machine = f"{stack.lab.state_dir}/nodes/machines/{server.id}/"
     (api_server,) = (
         process.pid
-        for process in procfs.everything()
+        for process in procfs.all_processes()
         if process.executable.endswith("/kube-apiserver")
         and any(machine in argument for argument in process.command)
     )

@@ -138,7 +138,7 @@ def helpers(env: dict[str, str]) -> list[str]:
     """Command lines of the engine's children: hosts, programs, plugins."""
     return [
         " ".join(process.command)
-        for process in procfs.everything()
+        for process in procfs.all_processes()
         if process.environment.get("PULUMI_HOME") == env["PULUMI_HOME"]
         and "python" in process.executable
     ]

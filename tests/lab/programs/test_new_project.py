@@ -37,7 +37,7 @@ from tests.support import ROOT
 from tests.support.documented_commands import documented
 from tests.support.released import LAST, WHEELS
 from tests.support.soak import SOAK, only_in_soak
-from tests.support.stack_files import flagged
+from tests.support.stack_files import schema_errors
 
 pytestmark = pytest.mark.usefixtures("uv_on_path")
 
@@ -122,8 +122,8 @@ def built_wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def screen(lab: Lab, folder: Path, built_wheel: Path) -> str:
     """`oxide new` from a wheel that is then deleted, in a new account with cx and cax sold out."""
-    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
-    api.plan_fault(lab, {"kind": "limit", "servers": NODES})
+    api.inject_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    api.inject_fault(lab, {"kind": "limit", "servers": NODES})
     wheel = Path(shutil.copy(built_wheel, folder.parent))
     with opened_terminal(lab, folder) as terminal:
         screen = terminal.run(new_from(wheel), answers(lab) if SOAK else answers(lab, "1", "1"))
@@ -203,7 +203,7 @@ def test_the_stack_file_stays_valid_and_keeps_its_comments_when_pulumi_edits_it(
     def problems() -> list[str]:
         (name,) = re.findall(r"\A# yaml-language-server: \$schema=(.+)", file.read_text())
         schema = json.loads((project.project / name).read_text())
-        return flagged(schema, yaml.safe_load(file.read_text()))
+        return schema_errors(schema, yaml.safe_load(file.read_text()))
 
     try:
         file.write_text(f"{original}  prod:apiHostname: api.example.com\n")
@@ -358,7 +358,7 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     repository: tuple[Path, str],
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    api.inject_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     (source, url) = repository
     folder = _folder(tmp_path_factory)
     script = new_from(f"git+{url.replace('//', '//me:s3cret@')}", "small")

@@ -20,7 +20,7 @@ from oxide_components.provider.hetzner import conflicts
 from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardProps, obstacles
-from tests.support.hetzner_steps import finish, new_network, new_server
+from tests.support.hetzner_steps import new_network, new_server, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
@@ -90,7 +90,7 @@ def test_each_protection_is_named_with_its_command(
     cluster: Cluster, resource: str, command: str
 ) -> None:
     rebuild = {"rebuild": True} if resource == "node" else {}
-    finish(getattr(cluster, resource).change_protection(delete=True, **rebuild))
+    wait_for_actions(getattr(cluster, resource).change_protection(delete=True, **rebuild))
     assert command in cluster.obstacles()
 
 
@@ -104,9 +104,9 @@ def test_foreign_users_of_the_network_firewall_and_placement_group_are_reported(
     )
     selector = FirewallResourceLabelSelector(selector="team=web")
     target = FirewallResource("label_selector", label_selector=selector)
-    finish(balancer.action, *cluster.firewall.apply_to_resources([target]))
-    finish(shop.power_off())
-    finish(shop.add_to_placement_group(cluster.group))
+    wait_for_actions(balancer.action, *cluster.firewall.apply_to_resources([target]))
+    wait_for_actions(shop.power_off())
+    wait_for_actions(shop.add_to_placement_group(cluster.group))
     message = cluster.obstacles()
 
     assert "hcloud load-balancer detach-from-network front" in message
@@ -143,7 +143,7 @@ def test_a_protected_primary_ip_blocks_the_removal_of_its_node(cluster: Cluster)
         return deletion_refusal(Project("demo", cluster.cloud), names, **others)
 
     assert refusal("demo-cp-1") is None
-    finish(cluster.address.change_protection(delete=True))
+    wait_for_actions(cluster.address.change_protection(delete=True))
     # Users may rename objects.
     cluster.address.update(name="office")
     assert "hcloud primary-ip disable-protection office delete" in str(refusal("demo-cp-1"))
@@ -154,7 +154,7 @@ def test_an_ip_conflict_names_the_server_that_has_the_address(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: cluster.cloud)
-    finish(cluster.shop.attach_to_network(cluster.network, ip="10.0.0.9"))
+    wait_for_actions(cluster.shop.attach_to_network(cluster.network, ip="10.0.0.9"))
     wanted = {"demo-cp-1": str(cluster.node.private_net[0].ip), "demo-api": "10.0.0.9"}
     (reason,) = conflicts.conflicts(Run(), "demo", wanted)
     assert reason.startswith("server shop has 10.0.0.9 in the cluster's network, but demo-api")

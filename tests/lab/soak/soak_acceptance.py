@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from hcloud import Client
 
-from lab.api import call, clear_faults, forget_requests, plan_fault
+from lab.api import call, clear_faults, inject_fault, reset_request_counts
 from lab.instance import Lab, running
 from tests.acceptance.cluster import Cluster
 from tests.acceptance.destroy import destroy
@@ -48,8 +48,8 @@ def own_lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 def cloud(own_lab: Lab) -> Client:
     clear_faults(own_lab)
     # Each run starts with Hetzner's full hourly allowance, as in a new project.
-    forget_requests(own_lab)
-    plan_fault(own_lab, {"kind": "listed_unavailable", "server_type": "cx*"})
+    reset_request_counts(own_lab)
+    inject_fault(own_lab, {"kind": "listed_unavailable", "server_type": "cx*"})
     return Client(token=own_lab.token, api_endpoint=own_lab.endpoint)
 
 
@@ -122,7 +122,7 @@ class Run:
 def _block_address(lab: Lab, cloud: Client, run: Run, node: str) -> None:
     run.wait_for(lambda: cloud.servers.get_by_name(node))
     address = cloud.servers.get_by_name(node).public_net.ipv4.ip
-    plan_fault(lab, {"kind": "blocked_address", "address": address})
+    inject_fault(lab, {"kind": "blocked_address", "address": address})
 
 
 def test_a_project_that_is_not_empty_is_rejected(cloud, environment) -> None:
@@ -143,7 +143,7 @@ def test_the_quota_and_the_price_are_shown_before_the_confirmation(environment) 
 
 
 def test_a_refused_type_of_the_user_ends_the_run_early(own_lab, environment) -> None:
-    plan_fault(own_lab, {"kind": "unsupported_location", "server_type": "cx43", "count": 0})
+    inject_fault(own_lab, {"kind": "unsupported_location", "server_type": "cx43", "count": 0})
 
     output = Run(environment | {"ACCEPTANCE_OTHER_TYPE": "cx43,cpx32"}).output(1)
 
@@ -154,12 +154,12 @@ def test_a_refused_type_of_the_user_ends_the_run_early(own_lab, environment) -> 
 def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
     own_lab, cloud, environment
 ) -> None:
-    plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
-    plan_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 10})
+    inject_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
+    inject_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 10})
     run = Run(environment)
     _block_address(own_lab, cloud, run, WORKER)
     run.wait_for_text("find a type of another family")
-    plan_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 1})
+    inject_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 1})
 
     summary = run.output(0).splitlines()[-1]
 
@@ -187,9 +187,9 @@ def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
 def test_a_failed_installation_and_destroy_are_reported_with_a_cleanup_command(
     own_lab, cloud, environment
 ) -> None:
-    plan_fault(own_lab, {"kind": "install_fails", "server": "*"})
+    inject_fault(own_lab, {"kind": "install_fails", "server": "*"})
     refusal = {"method": "DELETE", "path": "/firewalls", "status": 422, "code": "invalid_input"}
-    plan_fault(own_lab, {"kind": "error", "count": 0, **refusal})
+    inject_fault(own_lab, {"kind": "error", "count": 0, **refusal})
     run = Run(environment)
     _block_address(own_lab, cloud, run, f"{NAME}-cp-2")
 
@@ -250,24 +250,24 @@ def test_a_refused_type_change_and_a_failed_boot_do_not_fail_the_run(
     own_lab, cloud, cluster
 ) -> None:
     """The nodes have a fallback type, and the destroy finds a server missing."""
-    plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
+    inject_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
     cluster.up({"controlPlanes": "1", "fallbackServerTypes[0]": "cpx32"})
     cluster.run("kubectl", "create", "deployment", "web", "--image=registry.k8s.io/pause:3.10")
 
     change_type(cluster, "cx43")
-    plan_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 2})
+    inject_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 2})
     change_type(cluster, "cpx42")
 
     refused, locked = cluster.recorder.report.type_changes
     assert refused.answer == "open: Hetzner refused the change"
-    assert locked.is_back
-    assert f"oxide replace {WORKER}" in locked.way_back
+    assert locked.is_rolled_back
+    assert f"oxide replace {WORKER}" in locked.rollback_commands
     assert cluster.recorder.report.has_passed
     cloud.servers.get_by_name(WORKER).delete().wait_until_finished()
 
 
 def test_a_refused_order_is_repeated_and_reported(own_lab, cluster) -> None:
-    plan_fault(own_lab, {"kind": "no_stock", "count": 1})
+    inject_fault(own_lab, {"kind": "no_stock", "count": 1})
 
     cluster.up({"controlPlanes": "1", "workers": "0", "talos.image": "os=talos"})
 

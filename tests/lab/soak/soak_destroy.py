@@ -5,7 +5,7 @@ from collections.abc import Callable
 from tests.lab.helpers.addons import ADDON_SETTINGS
 from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
 from tests.lab.helpers.stacks import Stack
-from tests.support.hetzner_steps import finish, new_network
+from tests.support.hetzner_steps import new_network, wait_for_actions
 
 _BASTION = """
 import pulumi_hcloud as hcloud
@@ -23,7 +23,7 @@ def test_an_update_names_the_refresh_that_creates_the_objects_again(
     stack.up()
     delete_firewall(stack, "worker")
     network = stack.cloud.networks.get_by_name("mended")
-    finish(network.delete_subnet(network.subnets[-1]))
+    wait_for_actions(network.delete_subnet(network.subnets[-1]))
 
     stack.set("workers", 1)
     assert "which new servers need. Run `pulumi up --refresh`" in stack.run("preview").text
@@ -57,7 +57,7 @@ def test_deleting_only_the_cluster_stops_at_obstacles_before_any_deletion(
     program.write_text(program.read_text() + _BASTION)
     stack.up()
     bastion = stack.cloud.servers.get_by_name("bastion")
-    finish(bastion.attach_to_network(network))
+    wait_for_actions(bastion.attach_to_network(network))
     program.write_text(_BASTION)
 
     server = ("--target", stack.server_urn("tenant-cp-1"), "--target-dependents")
@@ -66,10 +66,10 @@ def test_deleting_only_the_cluster_stops_at_obstacles_before_any_deletion(
         assert "`hcloud server detach-from-network bastion" in assert_refused(
             stack, *command.split()
         )
-    finish(bastion.detach_from_network(network))
-    finish(stack.cloud.servers.get_by_name("tenant-worker-1").delete())
+    wait_for_actions(bastion.detach_from_network(network))
+    wait_for_actions(stack.cloud.servers.get_by_name("tenant-worker-1").delete())
     network.reload()
-    finish(network.delete_subnet(network.subnets[-1]))
+    wait_for_actions(network.delete_subnet(network.subnets[-1]))
     refresh_as_advised(stack, "the subnet 10.0.1.0/24", command=_CLUSTER)
     stack.ok(*_CLUSTER.split(), "--yes", "--skip-preview")
 
@@ -81,7 +81,7 @@ def test_deleting_only_the_cluster_stops_at_obstacles_before_any_deletion(
 def test_a_cluster_is_destroyed_part_by_part(new_stack: Callable[..., Stack]) -> None:
     stack = new_stack("sliced", controlPlanes=1, workers=1, api__loadBalancer="private")
     stack.up()
-    finish(stack.cloud.servers.get_by_name("sliced-worker-1").delete())
+    wait_for_actions(stack.cloud.servers.get_by_name("sliced-worker-1").delete())
     delete_firewall(stack, "control-plane")
 
     server = ("--target", stack.server_urn("sliced-worker-1"), "--target-dependents")
@@ -90,7 +90,7 @@ def test_a_cluster_is_destroyed_part_by_part(new_stack: Callable[..., Stack]) ->
     refresh_as_advised(stack, "the firewall sliced-control-plane")
 
     balancer = stack.cloud.load_balancers.get_by_name("sliced-api")
-    finish(balancer.remove_target(balancer.targets[0]))
-    finish(balancer.delete_service(balancer.services[0]))
+    wait_for_actions(balancer.remove_target(balancer.targets[0]))
+    wait_for_actions(balancer.delete_service(balancer.services[0]))
     stack.destroy()
     assert (stack.cloud_objects(), stack.resources()) == ({}, [])

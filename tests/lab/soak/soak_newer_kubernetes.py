@@ -4,7 +4,7 @@ Kubernetes one minor version beyond the tested range. Only `make soak` builds it
 
 from collections.abc import Callable
 
-from lab.tools.catalog import makers_tools
+from lab.tools.catalog import upstream_tools
 from lab.tools.install import install
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 
@@ -12,7 +12,7 @@ from tests.lab.helpers.stacks import TRACEBACK, Stack
 def test_a_newer_kubernetes_is_rejected_until_it_is_allowed_and_then_works(
     new_stack: Callable[..., Stack],
 ) -> None:
-    (tool,) = (tool.name for tool in makers_tools() if tool.module.name == "newer-kubernetes")
+    (tool,) = (tool.name for tool in upstream_tools() if tool.module.name == "newer-kubernetes")
     install({tool})
     version = tool.removeprefix("kubernetes-v")
     stack = new_stack("newer", controlPlanes="1", workers="1")

@@ -11,7 +11,7 @@ import pytest
 from oxide_components.common.formats import go_yaml
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.support.secret_patches import (
-    OF_CONTROL_PLANES,
+    CONTROL_PLANE_PATCH,
     PLANTED,
     STORED_AS_SECRET,
     WITHOUT_REBOOT,
@@ -45,7 +45,7 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     )
     plain = {
         "talos.patches.workers[0]": WITHOUT_REBOOT,
-        "talos.patches.controlPlanes[0]": OF_CONTROL_PLANES,
+        "talos.patches.controlPlanes[0]": CONTROL_PLANE_PATCH,
         "workerPools[0].name": "extra",
         "workerPools[0].count": 1,
         "workerPools[0].configPatches[0].machine.nodeAnnotations.open": "visible",

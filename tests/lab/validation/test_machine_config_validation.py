@@ -18,7 +18,7 @@ from oxide_components.components.machine_config.documents import to_patch
 from oxide_components.provider.machine_config.config_diff import load_documents
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import GOLDEN
-from tests.support.ambiguous_yaml import TAKEN_FOR_OTHERS
+from tests.support.ambiguous_yaml import AMBIGUOUS_STRINGS
 from tests.support.kubeconfigs import CONTROL_PLANES, RAW
 from tests.support.recipes import blocks, settings_of
 
@@ -103,7 +103,7 @@ def test_talos_reads_ambiguous_strings_unchanged(generated: Path) -> None:
     drawn = {
         "".join(draw.choices("0178xobXBeEfTZn_.+-: ~", k=draw.randint(1, 7))) for _ in range(600)
     }
-    texts = {text: text for text in sorted({*drawn, *TAKEN_FOR_OTHERS})}
+    texts = {text: text for text in sorted({*drawn, *AMBIGUOUS_STRINGS})}
 
     main = load_documents(
         _patched(generated, to_patch([{"machine": {"kubelet": {"extraConfig": texts}}}]))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from oxide_components.commands.__main__ import main
-from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.certificates import date_in, kubeconfig, talosconfig
 
 _PULUMI = """#!/bin/sh
 case "$*" in
@@ -19,7 +19,7 @@ esac
 
 @pytest.mark.parametrize(
     ("days", "code", "message"),
-    [(300, 0, ""), (5, 0, f"will expire on {day(5)}"), (-1, 1, f"expired on {day(-1)}")],
+    [(300, 0, ""), (5, 0, f"will expire on {date_in(5)}"), (-1, 1, f"expired on {date_in(-1)}")],
 )
 def test_access_warns_before_the_expiry_and_fails_after_it(
     monkeypatch: pytest.MonkeyPatch,

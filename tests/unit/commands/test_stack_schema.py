@@ -10,7 +10,7 @@ from jsonschema import Draft7Validator
 from oxide_components.commands.__main__ import main
 from oxide_components.settings.schema.settings import Settings
 from scripts.settings_reference import declared_settings
-from tests.support.stack_files import SCHEMA, flagged, stack_file
+from tests.support.stack_files import SCHEMA, schema_errors, stack_file
 
 SECRET = {"secure": "v1:abc"}
 
@@ -34,11 +34,11 @@ def test_the_schema_is_valid_and_has_descriptions_defaults_and_choices():
 def test_each_setting_may_be_a_secret_or_empty_and_is_flagged_if_misspelt():
     for path, _, _ in declared_settings(Settings):
         assert (
-            flagged(SCHEMA, stack_file(path, SECRET))
-            == flagged(SCHEMA, stack_file(path, None))
+            schema_errors(SCHEMA, stack_file(path, SECRET))
+            == schema_errors(SCHEMA, stack_file(path, None))
             == []
         )
-        assert flagged(SCHEMA, stack_file(f"{path}x", "1")), path
+        assert schema_errors(SCHEMA, stack_file(f"{path}x", "1")), path
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_each_setting_may_be_a_secret_or_empty_and_is_flagged_if_misspelt():
     ],
 )
 def test_the_schema_accepts_a_correct_stack_file(text):
-    assert flagged(SCHEMA, yaml.safe_load(text)) == []
+    assert schema_errors(SCHEMA, yaml.safe_load(text)) == []
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_the_schema_accepts_a_correct_stack_file(text):
     ],
 )
 def test_the_schema_flags_a_misplaced_or_misspelt_key(text):
-    assert flagged(SCHEMA, yaml.safe_load(text))
+    assert schema_errors(SCHEMA, yaml.safe_load(text))
 
 
 @pytest.mark.parametrize(
@@ -97,7 +97,7 @@ def test_the_schema_flags_a_misplaced_or_misspelt_key(text):
     ],
 )
 def test_the_schema_flags_a_wrong_value(path, value):
-    assert flagged(SCHEMA, stack_file(path, value))
+    assert schema_errors(SCHEMA, stack_file(path, value))
 
 
 @pytest.mark.parametrize("name", ["Pulumi.yaml", "Pulumi.yml"])
@@ -113,9 +113,9 @@ def test_the_project_file_gives_the_prefix_and_the_programs_own_keys(
     schema = _printed(capsys)
 
     own = {"my.app:volumeSize": 10, "my.app:zone": "a", "my.app:workers": 3, "my-app:x": 1}
-    assert flagged(schema, {"config": own}) == []
-    assert flagged(schema, {"config": {"my.app:volumeSise": 10}})
-    assert flagged(schema, {"config": {"my.app:addons": {"cis": True}}})
+    assert schema_errors(schema, {"config": own}) == []
+    assert schema_errors(schema, {"config": {"my.app:volumeSise": 10}})
+    assert schema_errors(schema, {"config": {"my.app:addons": {"cis": True}}})
 
 
 @pytest.mark.parametrize(

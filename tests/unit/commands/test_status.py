@@ -23,7 +23,7 @@ from oxide_components.common.facts.versions import (
 from oxide_components.components.assembly import resource_args
 from oxide_components.provider.hetzner.server_types import ServerTypesProps
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.certificates import date_in, kubeconfig, talosconfig
 from tests.support.controller_log import KUBELET, TYPO, attempt
 from tests.support.hetzner_steps import new_server
 from tests.support.stack_values import raw
@@ -47,7 +47,7 @@ def test_status_diagnose_and_plan_succeed_on_a_healthy_cluster(demo: SurveyedClu
     assert _row(text, CP_1) == "cx33 nbg1 v1.14.8 v1.36.8 Ready healthy none"
     assert _row(text, WORKER_2) == "cx33 nbg1 v1.14.8 v1.36.8 Ready - none"
     assert _row(text, "cilium") == "DaemonSet v1.20.5 2/2"
-    assert f"kubeconfig until {day(300)}, talosconfig until {day(300)}, CAs until" in text
+    assert f"kubeconfig until {date_in(300)}, talosconfig until {date_in(300)}, CAs until" in text
     assert "44.95 EUR at list prices without VAT (servers 42.45, IPv4 addresses 2.50)" in text
     assert demo.talos_calls.count("get machineconfig v1alpha1 -o json") == 1
     code, text = demo.run("diagnose")
@@ -359,14 +359,14 @@ def test_a_plan_reports_unknown_drift_for_an_unreachable_node(demo: SurveyedClus
 def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None:
     demo.outputs["talosconfig"] = talosconfig(3)
     assert demo.findings()["credentials"].startswith(
-        f"warning: talosconfig will expire on {day(3)}"
+        f"warning: talosconfig will expire on {date_in(3)}"
     )
 
     demo.outputs |= {"talosconfig": talosconfig(-1), "kubeconfig": kubeconfig(-1, *demo.hosts)}
     demo.close_firewall()
     (finding,) = demo.findings().values()
     assert finding.startswith(
-        f"problem: kubeconfig and talosconfig expired on {day(-1)} -> run `pulumi up`"
+        f"problem: kubeconfig and talosconfig expired on {date_in(-1)} -> run `pulumi up`"
     )
 
 
@@ -486,7 +486,7 @@ def test_recreating_a_control_plane_is_advised_only_with_an_etcd_quorum(
 ) -> None:
     for name in lost:
         server = demo.cloud.servers.get_by_name(name)
-        demo.kubernetes.silent.add(f"https://{server.public_net.ipv4.ip}:6443")
+        demo.kubernetes.unreachable.add(f"https://{server.public_net.ipv4.ip}:6443")
         demo.machine(name)["refuses"] = True
         server.delete()
     findings = demo.findings()
@@ -531,9 +531,9 @@ def test_the_token_of_another_project_is_the_only_finding(demo: SurveyedCluster)
 
 def test_each_node_or_service_that_is_down_is_reported(demo: SurveyedCluster) -> None:
     demo.machine(CP_1)["etcd"] = NO_IMAGE
-    demo.kubernetes.silent.add(f"https://{demo.hosts[1]}:6443")
+    demo.kubernetes.unreachable.add(f"https://{demo.hosts[1]}:6443")
     demo.outputs["kubeconfig"] = kubeconfig(300, "api.example.com", *demo.hosts)
-    demo.kubernetes.silent.add("https://api.example.com:6443")
+    demo.kubernetes.unreachable.add("https://api.example.com:6443")
     demo.node(CP_3)["spec"]["unschedulable"] = True
     demo.node(WORKER_1)["status"]["conditions"] = NOT_READY
     demo.machine(WORKER_1)["kubelet"] = NO_IMAGE
@@ -587,12 +587,12 @@ def test_an_unmet_wait_for_condition_is_reported(demo: SurveyedCluster) -> None:
 
 
 def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluster) -> None:
-    status = {"lastSuccessfulTime": f"{day(-5)}T00:00:00Z"}
+    status = {"lastSuccessfulTime": f"{date_in(-5)}T00:00:00Z"}
     schedule = {"metadata": {"name": "etcd-backup"}, "spec": {"suspend": True}, "status": status}
     demo.kubernetes.add("/apis/batch/v1/namespaces/kube-system/cronjobs", schedule)
     _, text = demo.run("status", "--timeout=20")
 
-    assert f"Last backup:  {day(-5)} 00:00 UTC, " in text
+    assert f"Last backup:  {date_in(-5)} 00:00 UTC, " in text
     assert "- backups: the CronJob is suspended" in text
 
 
@@ -685,7 +685,7 @@ def test_a_config_that_talos_cannot_apply_is_reported_for_its_node(demo: Surveye
 
 
 def test_an_api_server_without_a_container_is_reported(demo: SurveyedCluster) -> None:
-    demo.kubernetes.silent |= {f"https://{host}:6443" for host in demo.hosts}
+    demo.kubernetes.unreachable |= {f"https://{host}:6443" for host in demo.hosts}
     demo.machine(CP_1)["containers"] = []
 
     assert "kube-apiserver has no container" in demo.findings()[CP_1]

@@ -139,9 +139,9 @@ def test_private_workers_need_no_firewall(join: JoinArgs) -> None:
 
 
 def test_an_even_control_plane_count_and_a_missing_route_are_rejected(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
-    facts = {**cluster, "control_plane_addresses": ["10.0.0.11", "10.0.0.12"]}
+    facts = {**cluster_args, "control_plane_addresses": ["10.0.0.11", "10.0.0.12"]}
     args = {"cluster": facts, "client_configuration": client_configuration, "public": False}
 
     *missing, even, no_route = _refusal(ControlPlane, args)

@@ -21,14 +21,14 @@ class _Built:
 
 
 @pytest.fixture
-def built(cluster: ClusterArgs, client_configuration: dict[str, str]) -> _Built:
+def built(cluster_args: ClusterArgs, client_configuration: dict[str, str]) -> _Built:
     result = _Built()
 
     def build() -> None:
         result.control_plane = ControlPlane(
             "cp",
             ControlPlaneArgs(
-                cluster=cluster,
+                cluster=cluster_args,
                 server_type="cx33",
                 location="nbg1",
                 image_id="4711",
@@ -73,13 +73,13 @@ def test_control_planes_keep_fixed_private_and_public_addresses(built: _Built) -
 
 
 def test_control_planes_and_their_ips_get_locations_round_robin(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     def build() -> None:
         ControlPlane(
             "cp",
             ControlPlaneArgs(
-                cluster=cluster,
+                cluster=cluster_args,
                 server_type="cx33",
                 location="nbg1",
                 locations=["hel1", "fsn1"],
@@ -174,9 +174,9 @@ def test_every_machine_config_is_generated_with_the_same_endpoint_and_contract(
 
 
 def test_the_endpoint_for_users_is_the_public_hostname_where_one_is_set(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
-    cluster["api_hostname"] = "api.example.com"
+    cluster_args["api_hostname"] = "api.example.com"
     endpoints: list[pulumi.Output[str]] = []
 
     def build() -> None:
@@ -184,7 +184,7 @@ def test_the_endpoint_for_users_is_the_public_hostname_where_one_is_set(
             ControlPlane(
                 "cp",
                 ControlPlaneArgs(
-                    cluster=cluster,
+                    cluster=cluster_args,
                     server_type="cx33",
                     location="nbg1",
                     image_id="4711",

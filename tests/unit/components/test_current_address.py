@@ -11,7 +11,7 @@ import pytest
 from hcloud.firewalls import FirewallRule
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import FIREWALL
@@ -194,7 +194,7 @@ def test_a_cluster_needs_a_permanent_admin_address() -> None:
 
 def test_an_update_fails_if_temporary_firewalls_cannot_be_listed(temporary_access_url: str) -> None:
     fault = {"kind": "error", "path": "firewalls", "status": 403, "code": "forbidden"}
-    ask("POST", f"{temporary_access_url}/_lab/faults", fault)
+    send_request("POST", f"{temporary_access_url}/_lab/faults", fault)
 
     with pytest.raises(Exception, match="temporary firewalls: Hetzner"):
         _program(OFFICE, "current")

@@ -40,7 +40,7 @@ def _balancer(*, public: bool) -> ApiLoadBalancer:
 class _Built:
     def __init__(
         self,
-        cluster: ClusterArgs,
+        cluster_args: ClusterArgs,
         client_configuration: dict[str, str],
         *,
         balancer: bool | None = None,
@@ -51,7 +51,7 @@ class _Built:
             self.control_plane = ControlPlane(
                 "cp",
                 ControlPlaneArgs(
-                    cluster=cluster,
+                    cluster=cluster_args,
                     server_type="cx33",
                     location="nbg1",
                     image_id="4711",
@@ -106,9 +106,9 @@ def test_a_load_balancer_has_a_fixed_address_and_checks_the_api_over_https(publi
 
 
 def test_every_control_plane_is_a_target_by_its_private_address(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
-    targets = _Built(cluster, client_configuration, balancer=True).recorder.of_type(TARGET)
+    targets = _Built(cluster_args, client_configuration, balancer=True).recorder.of_type(TARGET)
 
     assert sorted(target.name for target in targets) == [
         f"cp-{index}-target" for index in (1, 2, 3)
@@ -118,9 +118,9 @@ def test_every_control_plane_is_a_target_by_its_private_address(
 
 
 def test_a_public_load_balancer_is_the_default_context_and_in_the_cert_sans(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
-    built = _Built(cluster, client_configuration, balancer=True)
+    built = _Built(cluster_args, client_configuration, balancer=True)
     hosts = built.hosts()
 
     assert hosts[""] == hosts["demo-api"]
@@ -133,19 +133,19 @@ def test_a_public_load_balancer_is_the_default_context_and_in_the_cert_sans(
 
 
 def test_a_private_load_balancer_is_not_the_default_with_public_nodes(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
-    hosts = _Built(cluster, client_configuration, balancer=False).hosts()
+    hosts = _Built(cluster_args, client_configuration, balancer=False).hosts()
 
     assert hosts["demo-api"] == "10.0.0.254:6443"
     assert hosts[""] == hosts["demo-cp-1"]
 
 
 def test_private_control_planes_are_reached_at_their_private_addresses(
-    cluster: ClusterArgs, client_configuration: dict[str, str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
 ) -> None:
     built = _Built(
-        {**cluster, "network_gateway": "10.0.0.1"},
+        {**cluster_args, "network_gateway": "10.0.0.1"},
         client_configuration,
         balancer=False,
         public=False,
@@ -165,8 +165,12 @@ def test_private_control_planes_are_reached_at_their_private_addresses(
     assert resolve(built.control_plane.nodes[0]["public_address"])[0] == ""
 
 
-def test_ipv6_can_be_left_out(cluster: ClusterArgs, client_configuration: dict[str, str]) -> None:
-    recorder = _Built(cluster, client_configuration, ipv6=False, rdns="{name}.example.com").recorder
+def test_ipv6_can_be_left_out(
+    cluster_args: ClusterArgs, client_configuration: dict[str, str]
+) -> None:
+    recorder = _Built(
+        cluster_args, client_configuration, ipv6=False, rdns="{name}.example.com"
+    ).recorder
     (public,) = recorder.named("cp-1", SERVER).inputs["publicNets"]
 
     assert (public["ipv4Enabled"], public["ipv6Enabled"]) == (True, False)

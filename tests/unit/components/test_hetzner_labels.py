@@ -22,7 +22,7 @@ from tests.support import recording
 from tests.support.dict_life_cycle import this_run
 from tests.support.fake_hetzner import refused
 from tests.support.recording import JOIN, Recorder
-from tests.support.running_cluster import Living, Owner
+from tests.support.running_cluster import NodeWithConfig, RunningCluster
 
 NODE = "oxide:index:Node"
 WORKER = "demo-worker-1"
@@ -262,58 +262,58 @@ def test_a_transformation_of_placement_group_labels_causes_no_warning(
 # Existing servers
 
 
-def _change(living: Living, **changes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+def _change(cluster: RunningCluster, **changes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
     """The old and new properties of a node whose labels change from `SHOP`."""
-    living.server.labels = {**SHOP, "by": "hand"}
-    olds = living.props(WORKER, hetzner_labels=SHOP)
+    cluster.server.labels = {**SHOP, "by": "hand"}
+    olds = cluster.props(WORKER, hetzner_labels=SHOP)
     return olds, {**olds, "hetzner_labels": {"team": "data"}, **changes}
 
 
-def test_a_hetzner_label_change_contacts_no_node(living: Living) -> None:
-    olds, news = _change(living)
+def test_a_hetzner_label_change_contacts_no_node(cluster: RunningCluster) -> None:
+    olds, news = _change(cluster)
 
-    assert living.preview(Owner(), olds, news)
-    recorded = Owner().update(WORKER, olds, news).outs
+    assert cluster.preview(NodeWithConfig(), olds, news)
+    recorded = NodeWithConfig().update(WORKER, olds, news).outs
 
-    assert living.said == ["changes the Hetzner labels of its server (no reboot)"]
-    assert living.server.labels == {"team": "data", "by": "hand"}
-    assert living.cluster.calls == []
-    assert not living.preview(Owner(), recorded, news)
+    assert cluster.messages == ["changes the Hetzner labels of its server (no reboot)"]
+    assert cluster.server.labels == {"team": "data", "by": "hand"}
+    assert cluster.fake.calls == []
+    assert not cluster.preview(NodeWithConfig(), recorded, news)
 
 
-def test_unknown_labels_are_a_change(living: Living) -> None:
-    assert living.preview(Owner(), *_change(living, hetzner_labels=Unknown()))
-    assert "are not known until the update" in living.said[0]
+def test_unknown_labels_are_a_change(cluster: RunningCluster) -> None:
+    assert cluster.preview(NodeWithConfig(), *_change(cluster, hetzner_labels=Unknown()))
+    assert "are not known until the update" in cluster.messages[0]
 
 
 def test_a_failed_label_change_does_not_mark_the_node_as_pending(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail(**_labels: Any) -> None:
         raise refused()
 
-    monkeypatch.setattr(living.server, "update", fail)
+    monkeypatch.setattr(cluster.server, "update", fail)
     with pytest.raises(OxideError, match=f"labels of {WORKER}: Hetzner"):
-        Owner().update(WORKER, *_change(living))
+        NodeWithConfig().update(WORKER, *_change(cluster))
 
-    assert living.recorded == []
-
-
-def test_a_skipped_node_keeps_its_old_labels_in_the_state(living: Living) -> None:
-    olds, news = _change(living, skip_nodes=[WORKER])
-
-    assert not living.preview(Owner(), olds, news)
-    assert Owner().update(WORKER, olds, news).outs["hetzner_labels"] == SHOP
+    assert cluster.recorded == []
 
 
-def test_labels_wait_for_a_repair_and_keep_its_journal(living: Living) -> None:
-    update = threading.Thread(target=Owner().update, args=(WORKER, *_change(living)))
+def test_a_skipped_node_keeps_its_old_labels_in_the_state(cluster: RunningCluster) -> None:
+    olds, news = _change(cluster, skip_nodes=[WORKER])
+
+    assert not cluster.preview(NodeWithConfig(), olds, news)
+    assert NodeWithConfig().update(WORKER, olds, news).outs["hetzner_labels"] == SHOP
+
+
+def test_labels_wait_for_a_repair_and_keep_its_journal(cluster: RunningCluster) -> None:
+    update = threading.Thread(target=NodeWithConfig().update, args=(WORKER, *_change(cluster)))
 
     with this_run().shared(Activity, "demo").attempts(WORKER).lock:
         update.start()
         update.join(0.5)
-        assert living.server.labels["team"] == "web"
-        journal.write(living.server, journal.Entry(action=journal.Do.REBOOT))
+        assert cluster.server.labels["team"] == "web"
+        journal.write(cluster.server, journal.Entry(action=journal.Do.REBOOT))
     update.join()
 
-    assert living.server.labels == {"team": "data", "by": "hand", journal.LABEL: "reboot"}
+    assert cluster.server.labels == {"team": "data", "by": "hand", journal.LABEL: "reboot"}

@@ -28,10 +28,10 @@ from tests.support.output_arguments import (
     PLANTED,
     Wrap,
     cluster,
-    everything,
     inputs,
     output,
     secret,
+    wrapped_arguments,
 )
 from tests.support.recording import JOIN, record
 
@@ -42,10 +42,10 @@ FIREWALL = "hcloud:index/firewall:Firewall"
 
 
 def test_outputs_give_the_same_resources_as_plain_values() -> None:
-    plain = inputs(cluster(lambda: everything(lambda value: value)))
+    plain = inputs(cluster(lambda: wrapped_arguments(lambda value: value)))
 
     assert len(plain) > 50
-    assert inputs(cluster(lambda: everything(output))) == plain
+    assert inputs(cluster(lambda: wrapped_arguments(output))) == plain
 
 
 def test_the_sample_arguments_cover_every_setting_that_may_be_an_output() -> None:
@@ -60,12 +60,12 @@ def test_the_sample_arguments_cover_every_setting_that_may_be_an_output() -> Non
                 entries = [entry for value in values for entry in value]
                 yield from missing(setting.entry.type, entries, f"{prefix}{setting.name}.")
 
-    assert list(missing(Settings, [everything(lambda _: "wrapped")], "")) == []
+    assert list(missing(Settings, [wrapped_arguments(lambda _: "wrapped")], "")) == []
 
 
 def test_a_secret_stays_secret_and_hides_nothing_else() -> None:
     def args() -> dict[str, Any]:
-        arguments = everything(output)
+        arguments = wrapped_arguments(output)
         arguments["talos"]["patches"]["all"] = [{"machine": {"env": {"TOKEN": secret(PLANTED)}}}]
         arguments["cilium"] = {"values": {"podLabels": {"token": secret(PLANTED)}}}
         arguments["worker_pools"][0]["annotations"] = {"token": secret(PLANTED)}
@@ -96,7 +96,7 @@ def test_only_the_identity_depends_on_the_resources_of_the_outputs() -> None:
 
     def args() -> dict[str, Any]:
         volume_id = hcloud.Volume("own", size=10).id
-        return everything(lambda value: volume_id.apply(lambda _: value))
+        return wrapped_arguments(lambda value: volume_id.apply(lambda _: value))
 
     recorder = cluster(args)
 

@@ -17,7 +17,7 @@ from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.hetzner_steps import client, finish
+from tests.support.hetzner_steps import client, wait_for_actions
 from tests.support.stack_values import raw
 
 Parse = Callable[[dict[str, Any]], ClusterConfig]
@@ -50,7 +50,7 @@ def _control_plane(cloud: Client, server_type: str) -> Any:
         networks=[network],
         labels={"cluster": "oxide", "pool": "cp", "index": "1"},
     )
-    finish(response.action, *response.next_actions)
+    wait_for_actions(response.action, *response.next_actions)
     return network
 
 

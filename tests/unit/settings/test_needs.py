@@ -12,7 +12,7 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner import catalog
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster, testing
 from oxide_components.common.facts import naming
 from oxide_components.components.assembly.warnings import first_history, unmet_needs
@@ -25,7 +25,7 @@ from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.pool_layout import groups
 from tests.support.etcd_files import SNAPSHOT
-from tests.support.hetzner_steps import client, finish, new_network, talos
+from tests.support.hetzner_steps import client, new_network, talos, wait_for_actions
 from tests.support.stack_values import pool, raw
 
 BURST = {"name": "burst", "serverType": "cx43", "autoscale": {"max": 2}}
@@ -47,7 +47,7 @@ class Stack:
 
     def withdraw(self, kind: str, server_types: str) -> None:
         fault = {"kind": kind, "server_type": server_types}
-        assert ask("POST", f"{self._root}/_lab/faults", fault)[0] == 201
+        assert send_request("POST", f"{self._root}/_lab/faults", fault)[0] == 201
 
     def preview(self, changes: dict[str, Any]) -> ClusterConfig:
         hetzner = Hetzner(token=TOKEN, endpoint=f"{self._root}/v1")
@@ -77,7 +77,7 @@ class Stack:
                 )
 
     def lose(self, name: str) -> None:
-        finish(self.cloud.servers.get_by_name(name).delete())
+        wait_for_actions(self.cloud.servers.get_by_name(name).delete())
 
 
 @pytest.fixture
@@ -185,7 +185,7 @@ def test_a_location_or_load_balancer_type_that_is_no_longer_listed_blocks_nothin
 def test_the_owner_of_a_network_may_extend_it(stack: Stack) -> None:
     network = new_network(stack.cloud)
     stack.create({"network.id": network.id})
-    finish(network.change_ip_range("10.0.0.0/16"))
+    wait_for_actions(network.change_ip_range("10.0.0.0/16"))
 
     assert stack.preview(FIREWALL).warnings == ()
 

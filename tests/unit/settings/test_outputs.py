@@ -13,7 +13,14 @@ import oxide_components as oxide
 from oxide_components.provider.hetzner.deletion_resource import Deletion
 from tests.support.engine import Engine, FailedError
 from tests.support.failed_program import program_failure
-from tests.support.output_arguments import PLANTED, cluster, everything, inputs, output, secret
+from tests.support.output_arguments import (
+    PLANTED,
+    cluster,
+    inputs,
+    output,
+    secret,
+    wrapped_arguments,
+)
 from tests.support.recording import Recorder, record, resolve
 
 pytestmark = pytest.mark.usefixtures("offline")
@@ -153,7 +160,7 @@ def _skip(monkeypatch: pytest.MonkeyPatch, *, as_unknown: bool) -> None:
 
 def _from_source() -> dict[str, Any]:
     device = hcloud.Volume("source", size=10).linux_device
-    args = everything(lambda value: device.apply(lambda _: value))
+    args = wrapped_arguments(lambda value: device.apply(lambda _: value))
     return {**args, "network": {}}
 
 

@@ -4,11 +4,11 @@ import pytest
 from hcloud import APIException
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner.client import hetzner_client, is_permanent
 from oxide_components.provider.hetzner.deletion_refusals import used_by_others
 from oxide_components.provider.hetzner.project import Project
-from tests.support.hetzner_steps import client, finish, new_server
+from tests.support.hetzner_steps import client, new_server, wait_for_actions
 
 
 @pytest.fixture
@@ -21,8 +21,8 @@ def root():
 def project(root):
     cloud = client(root)
     server = new_server(cloud, "shop")
-    finish(cloud.volumes.create(10, "attached", server=server).action)
-    finish(cloud.volumes.create(10, "detached", location=server.location).action)
+    wait_for_actions(cloud.volumes.create(10, "attached", server=server).action)
+    wait_for_actions(cloud.volumes.create(10, "detached", location=server.location).action)
     cloud.firewalls.create("wall")
     cloud.placement_groups.create("group", "spread")
     return Project("demo", hetzner_client(TOKEN, f"{root}/v1", timeout=5))
@@ -31,7 +31,7 @@ def project(root):
 def _omit(root, path, *fields):
     for field in fields:
         fault = {"kind": "omitted_field", "path": path, "field": field}
-        assert ask("POST", f"{root}/_lab/faults", fault)[0] < 300
+        assert send_request("POST", f"{root}/_lab/faults", fault)[0] < 300
 
 
 @pytest.mark.parametrize("fields", [("server",), ("assignee",), ("server", "assignee")])

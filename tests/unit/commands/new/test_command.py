@@ -18,7 +18,7 @@ from zipfile import ZipFile
 import pytest
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.new import dependency, questions
 from oxide_components.commands.new.first_settings import first_settings
@@ -125,7 +125,7 @@ class User:
 @pytest.fixture(scope="module")
 def hetzner() -> Iterator[str]:
     with running(Settings(token=TOKEN)) as url:
-        ask("POST", f"{url}/_lab/faults", UNLISTED)
+        send_request("POST", f"{url}/_lab/faults", UNLISTED)
         yield url
 
 

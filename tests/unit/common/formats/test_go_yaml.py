@@ -10,10 +10,10 @@ from hypothesis import strategies as st
 
 from oxide_components.common.formats import go_yaml
 from tests.support import GOLDEN
-from tests.support.ambiguous_yaml import TAKEN_FOR_OTHERS
+from tests.support.ambiguous_yaml import AMBIGUOUS_STRINGS
 
 texts = st.one_of(
-    st.sampled_from(TAKEN_FOR_OTHERS),
+    st.sampled_from(AMBIGUOUS_STRINGS),
     st.text(st.sampled_from("012789xobeEinfaTZ_.+-: ~<="), max_size=9),
     st.text(st.sampled_from(string.printable), max_size=9),
     st.text(max_size=9),

@@ -47,12 +47,12 @@ def test_all_nodes_get_the_same_patches_from_both_forms(monkeypatch: pytest.Monk
 
 @pytest.mark.parametrize("wrap", [list, pulumi.Output.secret])
 def test_a_standalone_control_plane_still_ignores_a_lone_deletion(
-    cluster: ClusterArgs, client_configuration: dict[str, str], wrap: Any
+    cluster_args: ClusterArgs, client_configuration: dict[str, str], wrap: Any
 ) -> None:
     deletion = document("KubeAdmissionControlConfig", name="PodSecurity", **{"$patch": "delete"})
     texts = [go_yaml.dump_all([OLD, deletion])]
 
-    patches = _standalone_patches(cluster, client_configuration, wrap, texts)
+    patches = _standalone_patches(cluster_args, client_configuration, wrap, texts)
 
     assert patches.count(go_yaml.dump(OLD)) == 2
     assert "PodSecurity" not in "".join(patches)
@@ -60,24 +60,24 @@ def test_a_standalone_control_plane_still_ignores_a_lone_deletion(
 
 @pytest.mark.parametrize("wrap", [list, pulumi.Output.secret])
 def test_a_standalone_control_plane_keeps_its_kubelet(
-    cluster: ClusterArgs, client_configuration: dict[str, str], wrap: Any
+    cluster_args: ClusterArgs, client_configuration: dict[str, str], wrap: Any
 ) -> None:
     pinned = go_yaml.dump({"machine": {"kubelet": {"image": IMAGE}}})
     deletion = document("KubeletConfig", **{"$patch": "delete"})
     texts = [pinned, go_yaml.dump(NEW), go_yaml.dump(deletion)]
 
-    patches = _standalone_patches(cluster, client_configuration, wrap, texts)
+    patches = _standalone_patches(cluster_args, client_configuration, wrap, texts)
 
     assert patches.count(pinned) == 4
     assert patches.count(go_yaml.dump(OLD)) == 2
 
 
 def _standalone_patches(
-    cluster: ClusterArgs, client_configuration: dict[str, str], wrap: Any, texts: list[str]
+    cluster_args: ClusterArgs, client_configuration: dict[str, str], wrap: Any, texts: list[str]
 ) -> list[str]:
     def build() -> None:
         args = {
-            "cluster": {**cluster, "config_patches": wrap(texts)},
+            "cluster": {**cluster_args, "config_patches": wrap(texts)},
             "config_patches": wrap(texts),
             "server_type": "cx33",
             "location": "nbg1",

@@ -95,7 +95,7 @@ def test_an_installed_add_on_and_an_unreachable_cluster_are_not_rejected(cluster
     news = inputs(addons={"metrics_server": True})
     assert errors({}, news) == []
 
-    cluster.silent.add("https://127.0.0.1:6443")
+    cluster.unreachable.add("https://127.0.0.1:6443")
     assert errors(inputs(), news) == []
 
 

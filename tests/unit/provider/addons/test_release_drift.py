@@ -92,7 +92,7 @@ def test_a_refresh_with_an_unreachable_api_warns_and_keeps_the_known_drift(
     monkeypatch.setattr(release_drift, "log_warning", lambda _, text: warnings.append(text))
     del cluster.objects[AGENTS]
     engine.refresh()
-    cluster.silent.add("https://127.0.0.1:6443")
+    cluster.unreachable.add("https://127.0.0.1:6443")
     engine.refresh()
 
     assert "were not checked" in warnings[0]

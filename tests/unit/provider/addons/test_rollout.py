@@ -88,7 +88,7 @@ def test_a_retry_and_a_revert_wait_again_and_an_unchanged_stack_sends_no_request
 
     cluster.pod("b")
     assert engine.up(wanted())
-    cluster.silent.add("https://127.0.0.1:6443")
+    cluster.unreachable.add("https://127.0.0.1:6443")
     assert not engine.up(wanted())
 
 
@@ -141,7 +141,7 @@ def test_a_pull_that_never_ends_fails_after_the_timeout(cluster):
 
 def test_an_api_that_stops_responding_fails_the_wait(cluster, clock):
     cluster.pod("a", PULL)
-    clock.after(10, lambda: cluster.silent.add("https://127.0.0.1:6443"))
+    clock.after(10, lambda: cluster.unreachable.add("https://127.0.0.1:6443"))
 
     assert "for 300 s: the Kubernetes API does not respond" in error_of()
 

@@ -9,15 +9,15 @@ from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
 from oxide_components.provider.nodes.condition_status import ConditionCheck
 from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_autoscaled_pool import GROUP, Pool
-from tests.support.running_cluster import Living, set_not_ready
+from tests.support.running_cluster import RunningCluster, set_not_ready
 
 CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "ok", "timeout": 60}
 
 
 @pytest.fixture
-def pool(living: Living, monkeypatch: pytest.MonkeyPatch) -> Pool:
+def pool(cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> Pool:
     """A pool whose volume is permanently degraded once one of its three servers is deleted."""
-    pool = Pool(living, monkeypatch)
+    pool = Pool(cluster, monkeypatch)
     monkeypatch.setattr(
         ConditionCheck, "unmet_reason", lambda _: "degraded" if len(pool.servers) < 3 else None
     )
@@ -32,20 +32,20 @@ def test_the_next_outdated_node_is_not_cordoned_while_a_condition_fails(pool: Po
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
 
-    assert [action for action in pool.cluster.done if "worker-2" in action] == []
+    assert [action for action in pool.fake.actions if "worker-2" in action] == []
 
 
 def test_a_node_that_is_briefly_not_ready_waits_for_the_conditions(pool: Pool) -> None:
     del pool.servers[0]
-    set_not_ready(pool.living, "demo-worker-2")
-    status = pool.cluster.nodes["demo-worker-2"]["status"]
+    set_not_ready(pool.cluster, "demo-worker-2")
+    status = pool.fake.nodes["demo-worker-2"]["status"]
     ready = [{"type": "Ready", "status": "True"}]
-    pool.cluster.clock.after(10, lambda: status.update(conditions=ready))
+    pool.fake.clock.after(10, lambda: status.update(conditions=ready))
 
     with pytest.raises(OxideError, match=r"demo-worker-2 is not drained: .* 60 s: degraded"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", _props(pool), _props(pool))
 
-    assert [action for action in pool.cluster.done if "worker-2" in action] == []
+    assert [action for action in pool.fake.actions if "worker-2" in action] == []
 
 
 def test_an_unmet_condition_stops_a_pools_removal_and_uncordons_its_nodes(pool: Pool) -> None:
@@ -54,4 +54,4 @@ def test_an_unmet_condition_stops_a_pools_removal_and_uncordons_its_nodes(pool: 
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", _props(pool))
 
     assert len(pool.servers) == 2
-    assert pool.cluster.cordoned() == []
+    assert pool.fake.cordoned() == []

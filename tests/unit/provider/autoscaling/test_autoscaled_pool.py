@@ -17,24 +17,24 @@ from oxide_components.provider.autoscaling import autoscaled_pool, autoscaler_gr
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
 from tests.support.fake_autoscaled_pool import GROUP, Pool, autoscaler, server
-from tests.support.running_cluster import Living, set_not_ready
+from tests.support.running_cluster import RunningCluster, set_not_ready
 
 
 @pytest.fixture
-def pool(living: Living, monkeypatch: pytest.MonkeyPatch) -> Pool:
-    return Pool(living, monkeypatch)
+def pool(cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> Pool:
+    return Pool(cluster, monkeypatch)
 
 
 def test_nodes_with_an_old_config_are_announced_and_replaced_one_after_another(pool: Pool) -> None:
     props = pool.props()
 
     assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
-    assert pool.living.said == [
+    assert pool.cluster.messages == [
         "demo-worker-1 is drained and deleted",
         "demo-worker-2 is drained and deleted",
     ]
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
-    assert pool.cluster.done == [
+    assert pool.fake.actions == [
         *("cordon demo-worker-1", "remove demo-worker-1", "delete demo-worker-1"),
         *("cordon demo-worker-2", "remove demo-worker-2", "delete demo-worker-2"),
     ]
@@ -45,12 +45,12 @@ def test_nodes_on_renamed_servers_are_drained(pool: Pool) -> None:
     for pool_server, name in zip(
         pool.servers, ("demo-worker-2", "db", "demo-worker-3"), strict=True
     ):
-        pool.cluster.nodes[pool_server.name]["spec"]["providerID"] = f"hcloud://{pool_server.id}"
+        pool.fake.nodes[pool_server.name]["spec"]["providerID"] = f"hcloud://{pool_server.id}"
         pool_server.name = name
     props = pool.props()
 
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
-    assert pool.cluster.done == [
+    assert pool.fake.actions == [
         *("cordon demo-worker-1", "remove demo-worker-2", "delete demo-worker-1"),
         *("cordon demo-worker-2", "remove db", "delete demo-worker-2"),
     ]
@@ -59,23 +59,23 @@ def test_nodes_on_renamed_servers_are_drained(pool: Pool) -> None:
 def test_an_up_to_date_node_cordoned_by_an_interrupted_run_is_uncordoned(
     pool: Pool,
 ) -> None:
-    pool.cluster.set_unschedulable("demo-worker-3", True)
+    pool.fake.set_unschedulable("demo-worker-3", True)
     props = pool.props(held="rollout.pause")
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
-    assert pool.cluster.cordoned() == []
+    assert pool.fake.cordoned() == []
 
 
 def _label_as_autoscaled(pool: Pool) -> None:
     for pool_server in pool.servers:
-        node = pool.cluster.nodes[pool_server.name]
+        node = pool.fake.nodes[pool_server.name]
         labels = {NODE_GROUP_LABEL: GROUP, naming.POOL_NODE_LABEL: "worker"}
         node["metadata"].setdefault("labels", {}).update(labels)
         node["spec"]["providerID"] = f"hcloud://{pool_server.id}"
 
 
 def _removed(pool: Pool) -> list[str]:
-    return [action.split()[1] for action in pool.cluster.done if action.startswith("remove ")]
+    return [action.split()[1] for action in pool.fake.actions if action.startswith("remove ")]
 
 
 @pytest.mark.parametrize(
@@ -88,9 +88,9 @@ def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
 ) -> None:
     _label_as_autoscaled(pool)
     for index in not_ready:
-        set_not_ready(pool.living, f"demo-worker-{index}")
+        set_not_ready(pool.cluster, f"demo-worker-{index}")
     for index in cordoned:
-        pool.cluster.set_unschedulable(f"demo-worker-{index}", True)
+        pool.fake.set_unschedulable(f"demo-worker-{index}", True)
     props = pool.props()
 
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
@@ -100,7 +100,7 @@ def test_outdated_nodes_that_are_out_of_service_are_replaced_first(
 
 def test_the_error_for_a_not_ready_new_node_advises_deleting_its_server(pool: Pool) -> None:
     _label_as_autoscaled(pool)
-    set_not_ready(pool.living, "demo-worker-3")
+    set_not_ready(pool.cluster, "demo-worker-3")
     props = pool.props()
 
     with pytest.raises(OxideError, match="`hcloud server delete 3`") as caught:
@@ -108,7 +108,7 @@ def test_the_error_for_a_not_ready_new_node_advises_deleting_its_server(pool: Po
     assert "skipNodes" not in str(caught.value)
 
     # The cloud controller deletes the Node object of a deleted server.
-    del pool.servers[2], pool.cluster.nodes["demo-worker-3"]
+    del pool.servers[2], pool.fake.nodes["demo-worker-3"]
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
     assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
 
@@ -125,12 +125,12 @@ def test_the_revert_of_a_killed_replacement_uncordons_the_node(
     monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "empty", killed)
     with pytest.raises(SystemExit):
         life_cycle.update("demo", old, pool.props())
-    assert pool.cluster.cordoned() == ["demo-worker-1"]
+    assert pool.fake.cordoned() == ["demo-worker-1"]
 
     assert life_cycle.diff("demo", old, old).changes
     life_cycle.update("demo", old, old)
 
-    assert pool.cluster.cordoned() == []
+    assert pool.fake.cordoned() == []
     assert not life_cycle.diff("demo", old, old).changes
 
 
@@ -138,20 +138,20 @@ def test_a_pause_keeps_old_nodes(pool: Pool) -> None:
     props = pool.props(held="rollout.pause")
 
     assert not DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
-    assert pool.living.said[0].startswith("waits (rollout.pause): demo-worker-1")
+    assert pool.cluster.messages[0].startswith("waits (rollout.pause): demo-worker-1")
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
-    assert pool.cluster.done == []
+    assert pool.fake.actions == []
 
 
 def test_a_node_that_cannot_be_drained_stays_in_service_and_stops_the_roll_out(pool: Pool) -> None:
-    pool.cluster.pdb_blocked = {"demo-worker-1"}
+    pool.fake.pdb_blocked = {"demo-worker-1"}
     props = pool.props()
 
     with pytest.raises(
         OxideError, match=r"demo-worker-1: timed out waiting for the drain.*disruption budget web"
     ):
         DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
-    assert pool.cluster.done == ["cordon demo-worker-1", "uncordon demo-worker-1"]
+    assert pool.fake.actions == ["cordon demo-worker-1", "uncordon demo-worker-1"]
     assert len(pool.servers) == 3
 
 
@@ -165,7 +165,7 @@ def test_a_protected_node_is_rejected_before_it_is_drained(pool: Pool) -> None:
             step("demo", props, props)
     with pytest.raises(OxideError, match="demo-worker-1 cannot be removed"):
         life_cycle.delete("demo", props)
-    assert pool.cluster.done == []
+    assert pool.fake.actions == []
     assert len(pool.servers) == 3
     # Nothing is to be deleted there.
     assert not life_cycle.diff("demo", props, pool.props(held="rollout.pause")).changes
@@ -176,7 +176,7 @@ def test_an_unreachable_hetzner_api_fails_the_update_but_not_the_preview(pool: P
     props = pool.props()
 
     assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
-    assert "Hetzner: timed out" in pool.living.said[0]
+    assert "Hetzner: timed out" in pool.cluster.messages[0]
     with pytest.raises(OxideError, match="Hetzner: timed out"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
@@ -217,8 +217,8 @@ def test_an_outdated_node_is_kept_if_its_evicted_pods_stay_pending(
         with pytest.raises(OxideError, match="no node runs default/web"):
             DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
         assert len(pool.servers) == 3
-        assert pool.cluster.cordoned() == []
-        assert pool.cluster.nodes["demo-worker-1"]["metadata"]["annotations"] == {}
+        assert pool.fake.cordoned() == []
+        assert pool.fake.nodes["demo-worker-1"]["metadata"]["annotations"] == {}
         assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", props, props).changes
 
 
@@ -244,7 +244,7 @@ def test_a_new_node_that_keeps_booting_stops_the_replacement_until_the_config_ch
             life_cycle.update("demo", recorded, pool.props())
         recorded = dump(failed.value.recorded)
         assert _removed(pool) == removed
-        assert pool.cluster.cordoned() == []
+        assert pool.fake.cordoned() == []
 
     life_cycle.update("demo", recorded, pool.props(config="old"))
     assert _removed(pool) == [*removed, "demo-worker-3"]
@@ -264,11 +264,11 @@ def test_a_new_node_with_an_unreachable_talos_api_gets_a_warning(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _make_pods_unschedulable(monkeypatch, seconds=0)
-    del pool.cluster.alive["10.0.1.3"]
+    del pool.fake.alive["10.0.1.3"]
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
     assert _removed(pool) == ["demo-worker-1", "demo-worker-2"]
-    assert "cannot check that demo-worker-3 has finished booting" in str(pool.living.said)
+    assert "cannot check that demo-worker-3 has finished booting" in str(pool.cluster.messages)
 
 
 def test_pods_that_were_already_pending_do_not_block_the_replacement(
@@ -326,34 +326,34 @@ def test_a_node_is_not_drained_if_its_pods_would_fit_no_new_node(
     }
     node = {"hcloud/node-group": GROUP, "kubernetes.io/os": "linux", "kind": "old"}
     for other in ("demo-worker-3", "demo-cp-1", "demo-cp-2", "demo-cp-3"):
-        pool.cluster.nodes[other]["spec"]["taints"] = [{"key": "own", "effect": "NoSchedule"}]
+        pool.fake.nodes[other]["spec"]["taints"] = [{"key": "own", "effect": "NoSchedule"}]
     props = pool.props(expected={"labels": node, **change})
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
 
     assert life_cycle.diff("demo", props, props).changes
-    assert reason in pool.living.said[-1]
+    assert reason in pool.cluster.messages[-1]
     for _ in range(2):
         with pytest.raises(OxideError, match=r"default/web .* new nodes of pool worker have diff"):
             life_cycle.update("demo", props, props)
-    assert pool.cluster.done == []
+    assert pool.fake.actions == []
 
     # The autoscaler has just deleted a server, and its Node still accepts any pod.
     pool.servers.pop()
-    pool.cluster.nodes["demo-worker-3"]["spec"]["taints"] = []
-    pool.cluster.nodes["demo-worker-3"]["metadata"]["labels"] = node
+    pool.fake.nodes["demo-worker-3"]["spec"]["taints"] = []
+    pool.fake.nodes["demo-worker-3"]["metadata"]["labels"] = node
     with pytest.raises(OxideError, match="new nodes of pool worker have diff"):
         life_cycle.update("demo", props, props)
 
     fitting = pool.props(expected={"labels": node})
     assert life_cycle.diff("demo", props, fitting).changes
-    assert pool.living.said[-1] == "demo-worker-2 is drained and deleted"
+    assert pool.cluster.messages[-1] == "demo-worker-2 is drained and deleted"
 
 
 def test_deleting_the_last_pool_stops_the_autoscaler_first(pool: Pool) -> None:
     pool.node_groups = [GROUP]
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
-    assert pool.cluster.done[0] == "the autoscaler serves nothing"
+    assert pool.fake.actions[0] == "the autoscaler serves nothing"
     assert pool.servers == []
 
 
@@ -365,7 +365,7 @@ def test_deleting_a_pool_keeps_the_nodes_of_other_pools(pool: Pool) -> None:
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     life_cycle.delete("demo", pool.props())
 
-    assert pool.cluster.done[0] == f"the autoscaler serves {other}"
+    assert pool.fake.actions[0] == f"the autoscaler serves {other}"
     assert [server.name for server in pool.servers] == ["demo-worker-3"]
 
     # The next run has the pool again, but its state does not show that the Deployment was changed.
@@ -377,23 +377,23 @@ def test_deleting_a_pool_does_not_stop_an_autoscaler_with_other_pools(pool: Pool
     pool.node_groups = [node_group("demo", "other")]
     DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
 
-    assert not any("autoscaler" in action for action in pool.cluster.done)
+    assert not any("autoscaler" in action for action in pool.fake.actions)
     assert pool.servers == []
 
 
 def test_a_failed_pool_deletion_uncordons_nodes_and_restarts_the_autoscaler(pool: Pool) -> None:
     """The operator may revert the removal, and Pulumi would then see no diff."""
     pool.node_groups = [GROUP]
-    pool.cluster.pdb_blocked = {"demo-worker-2"}
+    pool.fake.pdb_blocked = {"demo-worker-2"}
     annotations = {"cluster-autoscaler.kubernetes.io/scale-down-disabled": "true"}
-    metadata = pool.cluster.nodes["demo-worker-3"]["metadata"]
+    metadata = pool.fake.nodes["demo-worker-3"]["metadata"]
     metadata["annotations"] = dict(annotations)
 
     with pytest.raises(OxideError, match="demo-worker-2: timed out waiting for the drain"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
-    assert pool.cluster.cordoned() == []
+    assert pool.fake.cordoned() == []
     assert metadata["annotations"] == annotations, "it is the user's"
-    assert f"the autoscaler serves {GROUP}" in pool.cluster.done
+    assert f"the autoscaler serves {GROUP}" in pool.fake.actions
 
 
 def test_an_autoscaler_that_does_not_stop_in_time_is_scaled_up_again(pool: Pool) -> None:
@@ -402,7 +402,7 @@ def test_an_autoscaler_that_does_not_stop_in_time_is_scaled_up_again(pool: Pool)
 
     with pytest.raises(OxideError, match="the cluster autoscaler to stop after"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
-    assert pool.cluster.done == ["the autoscaler serves nothing", f"the autoscaler serves {GROUP}"]
+    assert pool.fake.actions == ["the autoscaler serves nothing", f"the autoscaler serves {GROUP}"]
 
 
 @pytest.mark.parametrize("phase", ["Failed", "Succeeded"])
@@ -425,7 +425,7 @@ def test_the_autoscaler_is_restarted_when_an_update_empties_the_pool(
     props = pool.props()
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
-    assert "delete pod autoscaler-1" in pool.cluster.done
+    assert "delete pod autoscaler-1" in pool.fake.actions
 
 
 def test_a_refresh_and_an_update_restore_a_pool_after_an_interrupted_run(
@@ -435,13 +435,13 @@ def test_a_refresh_and_an_update_restore_a_pool_after_an_interrupted_run(
     pool.node_groups = [GROUP]
     pool.replicas = 0
     assert DictLifeCycle(AutoscaledPoolLifeCycle()).read("demo", props).outs == props
-    pool.cluster.set_unschedulable("demo-worker-3", True)
+    pool.fake.set_unschedulable("demo-worker-3", True)
     olds = DictLifeCycle(AutoscaledPoolLifeCycle()).read("demo", props).outs
 
     assert DictLifeCycle(AutoscaledPoolLifeCycle()).diff("demo", olds, props).changes
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", olds, props)
-    assert pool.cluster.cordoned() == []
-    assert f"the autoscaler serves {GROUP}" in pool.cluster.done
+    assert pool.fake.cordoned() == []
+    assert f"the autoscaler serves {GROUP}" in pool.fake.actions
 
 
 def test_pending_pods_of_other_controllers_are_not_waited_for(
@@ -457,15 +457,15 @@ def test_pending_pods_of_other_controllers_are_not_waited_for(
         }
         for name in ("queue", "web")
     ]
-    monkeypatch.setattr(pool.cluster, "items", lambda _: pods)
+    monkeypatch.setattr(pool.fake, "items", lambda _: pods)
 
-    api: Any = pool.cluster
+    api: Any = pool.fake
     assert pending_pods.waiting_pods(api, {"web"}) == {"default/web"}
 
 
 def test_no_server_is_deleted_while_the_kubernetes_api_is_down(pool: Pool) -> None:
     """The API may only be restarting, and the server's pods would be killed without a drain."""
-    pool.cluster.api_down = True
+    pool.fake.api_down = True
 
     with pytest.raises(OxideError, match="timed out"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
@@ -473,7 +473,7 @@ def test_no_server_is_deleted_while_the_kubernetes_api_is_down(pool: Pool) -> No
 
 
 def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
-    pool.cluster.local_volumes = {"demo-worker-2"}
+    pool.fake.local_volumes = {"demo-worker-2"}
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     props = pool.props()
     erased = "default/local-demo-worker-2 would be erased"
@@ -483,11 +483,11 @@ def test_no_node_is_deleted_with_a_local_volume(pool: Pool) -> None:
             change("demo", props, props)
     with pytest.raises(OxideError, match=erased):
         life_cycle.delete("demo", props)
-    assert pool.cluster.done == []
+    assert pool.fake.actions == []
 
 
 def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> None:
-    fake = pool.cluster
+    fake = pool.fake
     del pool.servers[2]
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         fake.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
@@ -496,7 +496,7 @@ def test_a_pool_is_not_removed_while_the_fixed_workers_are_down(pool: Pool) -> N
 
     with pytest.raises(OxideError, match="demo-worker-3 is not Ready"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
-    assert fake.done == []
+    assert fake.actions == []
 
 
 FALLBACK = f"{GROUP}-cpx32"
@@ -510,7 +510,7 @@ def test_a_node_is_replaced_once_its_fallback_type_is_no_longer_listed(pool: Poo
 
     assert not life_cycle.diff("demo", listed, listed).changes
     life_cycle.update("demo", listed, pool.props())
-    assert "remove demo-worker-3" in pool.cluster.done
+    assert "remove demo-worker-3" in pool.fake.actions
 
 
 def test_fallback_node_groups_are_removed_and_added_with_their_pool(pool: Pool) -> None:
@@ -531,7 +531,7 @@ def test_an_autoscaler_with_fallback_types_is_restarted_between_drains(
     props = pool.props(fallback_options=fallbacks)
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
 
-    steps = pool.cluster.done
+    steps = pool.fake.actions
     between = steps[steps.index("remove demo-worker-1") : steps.index("cordon demo-worker-2")]
     assert ("delete pod autoscaler-1" in between) == bool(fallbacks)
 
@@ -544,7 +544,7 @@ def test_a_full_cluster_deletes_a_node_before_it_waits_for_the_replacement(
     monkeypatch.setattr(
         autoscaler_groups,
         "command",
-        lambda _: [f"--max-nodes-total={len(pool.cluster.nodes) + room}"],
+        lambda _: [f"--max-nodes-total={len(pool.fake.nodes) + room}"],
     )
     monkeypatch.setattr(
         autoscaled_pool, "_wait_for_replacement", lambda *_: counts.append(len(pool.servers))

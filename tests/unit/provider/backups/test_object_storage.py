@@ -79,7 +79,7 @@ def test_credentials_come_from_the_environment_where_the_bucket_has_none(
 
 
 def test_a_truncated_upload_is_an_error(storage: ObjectStorage, file: Path) -> None:
-    storage.loses = 1
+    storage.dropped_bytes = 1
 
     assert "1199999 of 1200000 bytes were stored" in _upload_error(file, _bucket(storage))
 

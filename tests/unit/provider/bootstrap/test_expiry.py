@@ -5,7 +5,7 @@ import pytest
 from oxide_components.common.facts.certificates import authority_expiry, expiry_notice
 from oxide_components.provider.bootstrap import api_gate
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from tests.support.certificates import day, kubeconfig, talosconfig
+from tests.support.certificates import date_in, kubeconfig, talosconfig
 from tests.support.engine import Engine
 from tests.support.stored_objects import StoredObjects
 
@@ -14,16 +14,18 @@ from tests.support.stored_objects import StoredObjects
     ("kubernetes", "talos", "notice"),
     [
         (300, 29, None),
-        (300, 5, f"talosconfig will expire on {day(5)}"),
-        (-1, -1, f"kubeconfig and talosconfig expired on {day(-1)}"),
-        (-1, 2, f"kubeconfig expired on {day(-1)}; talosconfig will expire on {day(2)}"),
+        (300, 5, f"talosconfig will expire on {date_in(5)}"),
+        (-1, -1, f"kubeconfig and talosconfig expired on {date_in(-1)}"),
+        (-1, 2, f"kubeconfig expired on {date_in(-1)}; talosconfig will expire on {date_in(2)}"),
     ],
 )
 def test_the_notice_names_each_date(kubernetes: int, talos: int, notice: str | None) -> None:
     configs = {"kubeconfig": kubeconfig(kubernetes), "talosconfig": talosconfig(talos)}
 
     assert expiry_notice(**configs) == notice
-    assert {f"{authority_expiry(config):%Y-%m-%d}" for config in configs.values()} == {day(3000)}
+    assert {f"{authority_expiry(config):%Y-%m-%d}" for config in configs.values()} == {
+        date_in(3000)
+    }
 
 
 def test_a_string_without_a_certificate_has_no_date() -> None:
@@ -50,7 +52,7 @@ def test_the_preview_warns_that_the_update_renews_expiring_credentials(warnings:
     engine.previewed(_gate(365))
 
     (text,) = warnings
-    assert f"will expire on {day(3)}; this update renews them" in text
+    assert f"will expire on {date_in(3)}; this update renews them" in text
 
 
 def test_a_refresh_names_the_renewal_and_then_uses_the_new_credentials(
@@ -62,7 +64,7 @@ def test_a_refresh_names_the_renewal_and_then_uses_the_new_credentials(
     new = _gate(365)
     engine.recorded(old, old)
     with monkeypatch.context() as rejected:
-        StoredObjects(rejected).silent.add("https://127.0.0.1:6443")
+        StoredObjects(rejected).unreachable.add("https://127.0.0.1:6443")
         engine.refresh()
     (text,) = warnings
     assert "run `pulumi up` without `--refresh`" in text

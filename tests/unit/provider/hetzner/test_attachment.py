@@ -25,7 +25,7 @@ from oxide_components.provider.hetzner.project import Project, public_address
 from oxide_components.provider.nodes import server_type_checks
 from oxide_components.provider.nodes.inputs import NodeInputs
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.hetzner_steps import client, finish, new_network, new_server
+from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 LABELS = {"cluster": "demo", "role": "worker"}
 
@@ -112,7 +112,7 @@ def test_attaching_a_server_fails_if_its_private_ip_is_taken(cloud: Client) -> N
     network = new_network(cloud, "10.0.0.0/24")
     foreign_server = new_server(cloud, "stranger")
     server = new_server(cloud, "demo-cp-1")
-    finish(foreign_server.attach_to_network(network, ip="10.0.0.11"))
+    wait_for_actions(foreign_server.attach_to_network(network, ip="10.0.0.11"))
     drift = attachment.ServerDrift(subnet_id=f"{network.id}-10.0.0.0/24")
 
     with pytest.raises(
@@ -217,8 +217,8 @@ def test_renamed_servers_and_load_balancers_are_found_by_id_or_labels(cloud: Cli
     assert cloud.servers.get_by_id(second.id).status == "running"
 
     network = new_network(cloud, "10.0.0.0/24")
-    finish(second.attach_to_network(network))
-    finish(balancer.attach_to_network(network))
+    wait_for_actions(second.attach_to_network(network))
+    wait_for_actions(balancer.attach_to_network(network))
     assert Project("demo", cloud).set_target("demo-api", second.id, on=True)
 
 

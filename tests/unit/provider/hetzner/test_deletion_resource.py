@@ -22,7 +22,7 @@ from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.run_data import deletion_blocks
 from tests.support.dict_life_cycle import DictLifeCycle, new_run, this_run
 from tests.support.engine_command import set_engine_command
-from tests.support.hetzner_steps import client, finish, new_network, new_server
+from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 from tests.support.recording import record
 
 NAME = "demo-worker-1"
@@ -108,7 +108,9 @@ def test_a_server_that_the_program_still_declares_is_kept(cloud: Client) -> None
 
 
 def test_a_deletion_that_hetzner_rejects_fails(cloud: Client) -> None:
-    finish(new_server(cloud, NAME, labels=LABELS).change_protection(delete=True, rebuild=True))
+    wait_for_actions(
+        new_server(cloud, NAME, labels=LABELS).change_protection(delete=True, rebuild=True)
+    )
 
     with pytest.raises(OxideError, match=f"server {NAME} cannot be deleted.*protected"):
         _delete_and_list(cloud)
@@ -262,7 +264,7 @@ def test_new_servers_that_depend_on_deleted_objects_cause_one_warning(
     DictLifeCycle(DeletionLifeCycle()).check({}, props)
     firewall.delete()
     group.delete()
-    finish(network.delete_subnet(network.subnets[0]))
+    wait_for_actions(network.delete_subnet(network.subnets[0]))
     life_cycle = DictLifeCycle(DeletionLifeCycle())
     life_cycle.check(props, props)
     life_cycle.check({}, {**props, "uses_subnet": "999-10.0.1.0/24"})

@@ -20,7 +20,7 @@ from hcloud.images import Image, ImagesClient
 from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.common.process import progress
@@ -56,7 +56,7 @@ def snapshot() -> Iterator[int]:
         copied = created.server.create_image("Talos", "snapshot", labels)
         copied.action.wait_until_finished()
         refusal = {"kind": "error", "method": "POST", "path": "^/ssh_keys$", "count": 0}
-        ask("POST", f"{url}/_lab/faults", {**refusal, "status": 403, "code": "forbidden"})
+        send_request("POST", f"{url}/_lab/faults", {**refusal, "status": 403, "code": "forbidden"})
         yield copied.image.id
 
 
@@ -138,9 +138,9 @@ def _build(
     )
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
-        ask("POST", f"{url}/_lab/faults", fault)
+        send_request("POST", f"{url}/_lab/faults", fault)
         Engine(TalosImage).up({**WANTED, "architecture": architecture})
-        return types[0], ask("GET", f"{url}/v1/servers")[1]["servers"]
+        return types[0], send_request("GET", f"{url}/v1/servers")[1]["servers"]
 
 
 @pytest.mark.parametrize(
@@ -185,7 +185,7 @@ def test_the_builder_tries_other_network_zones_last(
     )
     with running(Settings(token=TOKEN, action_seconds=0, requests_per_hour=0)) as url:
         this_run().account = Account(token=TOKEN, endpoint=f"{url}/v1")
-        ask("POST", f"{url}/_lab/faults", fault)
+        send_request("POST", f"{url}/_lab/faults", fault)
         Engine(TalosImage).up(WANTED)
 
     assert used_locations[0] in locations.split(",")

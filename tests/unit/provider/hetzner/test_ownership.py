@@ -11,7 +11,7 @@ import pytest
 from hcloud import Client
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster, WorkerPool
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
@@ -22,7 +22,7 @@ from oxide_components.provider.identity import cluster_identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.hetzner_steps import client, finish, new_server
+from tests.support.hetzner_steps import client, new_server, wait_for_actions
 from tests.support.identities import NEW_CLUSTER
 
 SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
@@ -59,7 +59,7 @@ def _snapshot(cloud: Client, **more: str) -> str:
     labels = {**CLUSTER, "talos-image": "x86", "talos-version": "v1.14.7"}
     helper = new_server(cloud, "helper", labels={})
     created = helper.create_image("", "snapshot", {**labels, "schematic": SCHEMATIC[:32], **more})
-    finish(created.action, helper.delete())
+    wait_for_actions(created.action, helper.delete())
     return str(created.image.id)
 
 
@@ -70,7 +70,7 @@ def _images(cloud: Client) -> dict[str, str | None]:
 
 
 def _fault(root: str, **fault: Any) -> None:
-    status, _, _ = ask("POST", f"{root}/_lab/faults", fault)
+    status, _, _ = send_request("POST", f"{root}/_lab/faults", fault)
     assert status == 201
 
 
@@ -295,7 +295,7 @@ def test_a_snapshot_that_lacks_a_label_of_later_releases_is_not_made_again() -> 
 
 def test_a_protected_image_is_kept_without_an_error(cloud: Client) -> None:
     image = _snapshot(cloud, **{"cluster-uid": "own"})
-    finish(cloud.images.get_by_id(int(image)).change_protection(delete=True))
+    wait_for_actions(cloud.images.get_by_id(int(image)).change_protection(delete=True))
 
     DictLifeCycle(TalosImageLifeCycle()).delete("x86", {**IMAGE, "uid": "own", "image_id": image})
 

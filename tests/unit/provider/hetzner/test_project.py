@@ -5,7 +5,7 @@ from hcloud.locations import Location
 from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.provider.hetzner.project import remove_server
 from tests.support.hetzner_steps import client
 
@@ -18,9 +18,9 @@ def test_a_slow_deletion_is_polled_with_growing_pauses() -> None:
         )
         for action in (created.action, *created.next_actions):
             action.wait_until_finished()
-        ask("DELETE", f"{url}/_lab/requests")
+        send_request("DELETE", f"{url}/_lab/requests")
 
         remove_server(created.server)
 
-        assert ask("GET", f"{url}/_lab/requests")[1]["requests"]["GET /actions/{id}"] <= 2
+        assert send_request("GET", f"{url}/_lab/requests")[1]["requests"]["GET /actions/{id}"] <= 2
         assert hetzner.servers.get_all() == []

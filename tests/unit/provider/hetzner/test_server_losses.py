@@ -17,7 +17,7 @@ from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
-from tests.support.hetzner_steps import client, finish, new_network, new_server
+from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 NAME = "demo-worker-1"
 LABELS = naming.labels("demo", role="worker", pool="worker", index=1)
@@ -112,9 +112,9 @@ def test_alias_ips_networks_backups_and_volumes_are_reported_once_per_run(
 ):
     subnet = NetworkSubnet("192.168.0.0/24", "cloud", "eu-central")
     network = cloud.networks.create("office", "192.168.0.0/24", subnets=[subnet])
-    finish(server.attach_to_network(network, alias_ips=["192.168.0.9"]))
-    finish(server.enable_backup())
-    finish(*cloud.volumes.create(10, "data", server=server).next_actions)
+    wait_for_actions(server.attach_to_network(network, alias_ips=["192.168.0.9"]))
+    wait_for_actions(server.enable_backup())
+    wait_for_actions(*cloud.volumes.create(10, "data", server=server).next_actions)
 
     _replace(server)
     _delete(server)
@@ -126,7 +126,7 @@ def test_alias_ips_networks_backups_and_volumes_are_reported_once_per_run(
 
 
 def test_a_pvc_and_the_floating_ip_of_a_remaining_server_are_no_loss(cloud, server, loss_warnings):
-    finish(*cloud.volumes.create(10, "pvc-0a1b", server=server).next_actions)
+    wait_for_actions(*cloud.volumes.create(10, "pvc-0a1b", server=server).next_actions)
     other = new_server(cloud, "demo-worker-2", labels=LABELS | {naming.LABEL_INDEX: "2"})
     cloud.floating_ips.create("ipv4", server=other)
 

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 from hcloud import Client
 
 from lab.hetzner.settings import Settings
-from lab.hetzner.testing import TOKEN, ask, running
+from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import SERVER
@@ -83,7 +83,9 @@ def test_a_deleted_key_is_created_again_in_the_clusters_project_only(cloud: Clie
 
 def test_a_rejected_key_does_not_stop_the_run_and_is_tried_again(root: str) -> None:
     fault = {"kind": "error", "method": "POST", "path": "^/ssh_keys$"}
-    ask("POST", f"{root}/_lab/faults", {**fault, "status": 403, "code": "resource_limit_exceeded"})
+    send_request(
+        "POST", f"{root}/_lab/faults", {**fault, "status": 403, "code": "resource_limit_exceeded"}
+    )
 
     recorded = LIFE_CYCLE.create(KEY).outs
 

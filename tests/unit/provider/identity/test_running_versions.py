@@ -78,7 +78,7 @@ def test_a_reverted_version_is_not_reported_while_a_node_runs_the_newer_one(runs
 
 def test_an_unreachable_cluster_keeps_its_previous_versions(runs: Runs) -> None:
     runs.start(NEW)
-    runs.cluster.silent.add("https://127.0.0.1:6443")
+    runs.cluster.unreachable.add("https://127.0.0.1:6443")
 
     assert (runs.start(NEW), runs.end()) == (OLD, OLD)
 

@@ -8,7 +8,7 @@ import pytest
 from oxide_components.common.formats import go_yaml
 from oxide_components.provider.machine_config.config_masks import Masks, plain_diff
 from tests.support.secret_patches import (
-    OF_CONTROL_PLANES,
+    CONTROL_PLANE_PATCH,
     PLANTED,
     STORED_AS_SECRET,
     WITHOUT_REBOOT,
@@ -26,7 +26,7 @@ def _nested(path: str, value: object) -> str:
     return go_yaml.dump({"kind": kind, **document} if kind else document)
 
 
-@pytest.mark.parametrize("config", [WITHOUT_REBOOT, OF_CONTROL_PLANES], ids=["kinds", "main"])
+@pytest.mark.parametrize("config", [WITHOUT_REBOOT, CONTROL_PLANE_PATCH], ids=["kinds", "main"])
 def test_plain_patches_lose_their_secrets_and_keep_their_keys(config: str) -> None:
     masked = Masks(()).config(config)
 

@@ -13,7 +13,7 @@ from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.removal_cluster import (
     RemovalCluster,
-    leaving_cluster,
+    removal_cluster,
     roster_props,
     update_roster,
 )
@@ -27,7 +27,7 @@ REMOVED_NODE = "demo-worker-3"
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
     """A cluster in a run that has a program."""
     this_run().has_program = True
-    return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+    return removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
 
 def _delete() -> None:
@@ -51,7 +51,7 @@ def test_a_destroy_neither_drains_nor_resets_nodes(cluster: RemovalCluster) -> N
     # `pulumi destroy --refresh` diffs the state, even after a failed run.
     DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _delete()
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_a_run_that_leaves_out_the_roster_deletes_no_node(cluster: RemovalCluster) -> None:
@@ -95,7 +95,7 @@ def test_a_worker_leaves_although_its_name_was_removed_before(cluster: RemovalCl
 
     assert provider.diff("demo", recorded, recorded).changes
     provider.update("demo", recorded, recorded)
-    assert f"delete {REMOVED_NODE}" in cluster.done
+    assert f"delete {REMOVED_NODE}" in cluster.actions
     _delete()
 
 

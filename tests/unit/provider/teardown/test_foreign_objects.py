@@ -19,7 +19,7 @@ from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.hetzner_steps import client, finish, new_network, new_server
+from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 OWN_SUBNETS = ["10.0.0.0/24", "10.0.1.0/24"]
 TO_A_NODE = "10.0.16.128/25"
@@ -64,7 +64,7 @@ def test_only_the_routes_to_nodes_are_deleted(
     warnings: list[str] = []
     monkeypatch.setattr(cloud_cleanup, "log_warning", lambda _urn, text: warnings.append(text))
     for destination, gateway in ROUTES.items():
-        finish(network.add_route(NetworkRoute(destination, gateway)))
+        wait_for_actions(network.add_route(NetworkRoute(destination, gateway)))
 
     DictLifeCycle(CloudCleanupLifeCycle()).delete(
         "demo", _props(network, route_prefix_length=recorded)
@@ -80,15 +80,17 @@ def test_the_load_balancer_of_a_different_cluster_in_the_workers_subnet_is_kept(
     cloud: Client, network: BoundNetwork
 ) -> None:
     foreign_server = new_server(cloud, "k3s-worker", labels={})
-    finish(foreign_server.attach_to_network(network, ip="10.0.2.5"))
+    wait_for_actions(foreign_server.attach_to_network(network, ip="10.0.2.5"))
     for name, address in (("ours", "10.0.1.5"), ("theirs", "10.0.1.6")):
         created = cloud.load_balancers.create(
             name, LoadBalancerType(name="lb11"), location=Location(name="nbg1")
         )
-        finish(created.action)
+        wait_for_actions(created.action)
         balancer = created.load_balancer.update(labels={SERVICE_LABEL: name})
-        finish(balancer.attach_to_network(network, ip=address))
-    finish(balancer.add_target(LoadBalancerTarget("server", foreign_server, use_private_ip=True)))
+        wait_for_actions(balancer.attach_to_network(network, ip=address))
+    wait_for_actions(
+        balancer.add_target(LoadBalancerTarget("server", foreign_server, use_private_ip=True))
+    )
 
     with pytest.raises(
         OxideError, match="load balancer theirs does not belong to the cluster"

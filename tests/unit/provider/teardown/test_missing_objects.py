@@ -16,7 +16,7 @@ from oxide_components.provider.teardown import stack_objects, unguarded_destroy
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
-from tests.support.hetzner_steps import client, finish, new_network, new_server
+from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"
 RDNS = "hcloud:index/rdns:Rdns"
@@ -82,15 +82,15 @@ def test_a_missing_attachment_or_ip_is_reported_only_while_its_server_exists(sta
     stack.add(RDNS, f"s-{server.id}-{server.public_net.ipv6.network}1")
     assert stack.refusal() == ""
 
-    finish(server.detach_from_network(network))
-    finish(server.power_off(), network.delete_subnet(network.subnets[0]))
-    finish(server.public_net.primary_ipv4.unassign())
+    wait_for_actions(server.detach_from_network(network))
+    wait_for_actions(server.power_off(), network.delete_subnet(network.subnets[0]))
+    wait_for_actions(server.public_net.primary_ipv4.unassign())
     assert (
         f"has the IP address {server.public_net.ipv4.ip} of node, the network attachment of node, "
         "the subnet 10.0.0.0/24."
     ) in stack.refusal()
 
-    finish(server.delete())
+    wait_for_actions(server.delete())
     assert "has the subnet 10.0.0.0/24." in stack.refusal()
 
 
@@ -160,5 +160,5 @@ def test_autoscaled_servers_without_their_network_are_not_left_behind(stack: Sta
     stack.network.delete()
 
     assert "`hcloud server delete burst-1`" in stack.refusal()
-    finish(server.delete())
+    wait_for_actions(server.delete())
     assert stack.refusal() == ""

@@ -14,7 +14,7 @@ from oxide_components import ExtraRule
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.stack_files import SCHEMA, flagged, stack_file
+from tests.support.stack_files import SCHEMA, schema_errors, stack_file
 from tests.support.stack_values import pool, raw
 
 CIRCULAR_LIST: list[Any] = []
@@ -155,7 +155,7 @@ def test_alternative_spellings_parse_like_the_canonical_form(
     others = {"network.natGateway": "10.0.2.2"} if setting == "network.publicNodes" else {}
 
     def from_stack(value: Any) -> ClusterConfig:
-        assert flagged(SCHEMA, stack_file(setting, value)) == []
+        assert schema_errors(SCHEMA, stack_file(setting, value)) == []
         return ClusterConfig.parse(raw({"clusterName": "demo", **others, setting: value}))
 
     def from_arguments(value: Any) -> ClusterConfig:

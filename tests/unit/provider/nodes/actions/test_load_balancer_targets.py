@@ -9,79 +9,85 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
 from tests.support.dict_life_cycle import this_run
 from tests.support.fake_balancer import FakeBalancer, refused
-from tests.support.removal_cluster import leaving_cluster, roster_props, update_roster
-from tests.support.running_cluster import NEEDS_REBOOT, Living, Owner, config, config_of
+from tests.support.removal_cluster import removal_cluster, roster_props, update_roster
+from tests.support.running_cluster import (
+    NEEDS_REBOOT,
+    NodeWithConfig,
+    RunningCluster,
+    config,
+    config_of,
+)
 
 CP = "demo-cp-1"
 LOAD_BALANCER: dict[str, Any] = {"load_balancer": "demo-api"}
 
 
 @pytest.fixture
-def balancer(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeBalancer:
-    balancer = FakeBalancer(living.cluster.done, 11, 12, 13)
-    balancer.servers = living.server
+def balancer(cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> FakeBalancer:
+    balancer = FakeBalancer(cluster.fake.actions, 11, 12, 13)
+    balancer.servers = cluster.server
     monkeypatch.setattr(hetzner_api, "client", lambda *_: balancer)
     return balancer
 
 
-def _configure(living: Living, name: str, **changes: Any) -> None:
-    Owner().update(
-        name, living.props(name, **LOAD_BALANCER), living.props(name, **LOAD_BALANCER, **changes)
+def _configure(cluster: RunningCluster, name: str, **changes: Any) -> None:
+    NodeWithConfig().update(
+        name, cluster.props(name, **LOAD_BALANCER), cluster.props(name, **LOAD_BALANCER, **changes)
     )
 
 
 def test_a_rebooted_control_plane_leaves_the_load_balancer_and_rejoins(
-    living: Living, balancer: FakeBalancer
+    cluster: RunningCluster, balancer: FakeBalancer
 ) -> None:
-    _configure(living, CP, **config(CP, **NEEDS_REBOOT))
+    _configure(cluster, CP, **config(CP, **NEEDS_REBOOT))
 
-    actions = living.cluster.done
+    actions = cluster.fake.actions
     assert actions.index(f"cordon {CP}") < actions.index("leave 11") < actions.index("join 11")
-    assert living.cluster.boots[CP] == 2
+    assert cluster.fake.boots[CP] == 2
     assert balancer.server_ids == [12, 13, 11]
 
 
 def test_a_worker_reboot_does_not_query_the_load_balancer(
-    living: Living, balancer: FakeBalancer
+    cluster: RunningCluster, balancer: FakeBalancer
 ) -> None:
     balancer.refusal = refused("forbidden")
 
-    _configure(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
+    _configure(cluster, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
 
-    assert living.cluster.boots["demo-worker-1"] == 2
+    assert cluster.fake.boots["demo-worker-1"] == 2
 
 
 def test_a_control_plane_is_not_rebooted_if_its_target_cannot_be_removed(
-    living: Living, balancer: FakeBalancer
+    cluster: RunningCluster, balancer: FakeBalancer
 ) -> None:
     balancer.refusal = refused("forbidden")
 
     with pytest.raises(OxideError, match="load balancer demo-api: Hetzner: planted refusal"):
-        _configure(living, CP, **config(CP, **NEEDS_REBOOT))
+        _configure(cluster, CP, **config(CP, **NEEDS_REBOOT))
 
-    assert living.cluster.boots[CP] == 1
-    assert f"uncordon {CP}" in living.cluster.done
+    assert cluster.fake.boots[CP] == 1
+    assert f"uncordon {CP}" in cluster.fake.actions
 
 
 def test_a_control_plane_that_cannot_be_drained_stays_behind_the_load_balancer(
-    living: Living, balancer: FakeBalancer
+    cluster: RunningCluster, balancer: FakeBalancer
 ) -> None:
     """
     The change also restarts its API server. If it needed no reboot, the target would be removed at
     once.
     """
-    living.cluster.pdb_blocked = {CP}
+    cluster.fake.pdb_blocked = {CP}
     api_server = "  apiServer: {extraArgs: {v: '2'}}\n  clusterName: demo"
     changed = config_of(CP, **NEEDS_REBOOT).replace("  clusterName: demo", api_server)
 
     with pytest.raises(OxideError, match="timed out waiting for the drain"):
-        _configure(living, CP, machine_configuration=changed)
+        _configure(cluster, CP, machine_configuration=changed)
 
     assert balancer.server_ids == [11, 12, 13]
 
 
 def test_a_target_removed_by_an_interrupted_run_is_added_by_the_next(
-    living: Living, balancer: FakeBalancer
+    cluster: RunningCluster, balancer: FakeBalancer
 ) -> None:
     """
     The run was killed after the target was removed. The state does not show that, and there may be
@@ -89,8 +95,8 @@ def test_a_target_removed_by_an_interrupted_run_is_added_by_the_next(
     """
     balancer.server_ids.remove(11)
 
-    Owner().update(
-        CP, living.props(CP, **LOAD_BALANCER, pending=True), living.props(CP, **LOAD_BALANCER)
+    NodeWithConfig().update(
+        CP, cluster.props(CP, **LOAD_BALANCER, pending=True), cluster.props(CP, **LOAD_BALANCER)
     )
 
     assert 11 in balancer.server_ids
@@ -98,13 +104,13 @@ def test_a_target_removed_by_an_interrupted_run_is_added_by_the_next(
 
 @pytest.mark.parametrize("on", [False, True])
 def test_a_load_balancer_of_another_cluster_is_left_alone(
-    on: bool, living: Living, balancer: FakeBalancer
+    on: bool, cluster: RunningCluster, balancer: FakeBalancer
 ) -> None:
     balancer.server_ids = [12, 13]
     balancer.labels = {"cluster": "other"}
 
     assert not Project.of(this_run(), "demo").set_target("demo-api", 11 if on else 12, on=on)
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
 def test_the_only_target_is_not_removed(balancer: FakeBalancer) -> None:
@@ -115,26 +121,28 @@ def test_the_only_target_is_not_removed(balancer: FakeBalancer) -> None:
 
 
 def test_a_target_that_another_run_has_added_is_no_error(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Racing(FakeBalancer):
         @property
         def targets(self) -> list[Any]:
             return []
 
-    monkeypatch.setattr(hetzner_api, "client", lambda *_: Racing(living.cluster.done, 11))
+    monkeypatch.setattr(hetzner_api, "client", lambda *_: Racing(cluster.fake.actions, 11))
     assert not Project.of(this_run(), "demo").set_target("demo-api", 11, on=True)
 
 
 def test_a_removed_control_plane_leaves_the_load_balancer_before_etcd(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Any
 ) -> None:
-    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=1)
-    balancer = FakeBalancer(cluster.done, 1, 2, 3)
+    cluster = removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=1)
+    balancer = FakeBalancer(cluster.actions, 1, 2, 3)
     cluster.hetzner_objects = {"load_balancers": [balancer]}
 
     update_roster({**roster_props(3, 1), **LOAD_BALANCER}, {**roster_props(1, 1), **LOAD_BALANCER})
 
     for index in (3, 2):
-        assert cluster.done.index(f"leave {index}") < cluster.done.index(f"leave demo-cp-{index}")
+        assert cluster.actions.index(f"leave {index}") < cluster.actions.index(
+            f"leave demo-cp-{index}"
+        )
     assert balancer.server_ids == [1]

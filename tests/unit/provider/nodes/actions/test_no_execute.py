@@ -7,7 +7,14 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from tests.support.running_cluster import LABELS, Living, Owner, config, taints, update
+from tests.support.running_cluster import (
+    LABELS,
+    NodeWithConfig,
+    RunningCluster,
+    config,
+    taints,
+    update,
+)
 
 WORKER = "demo-worker-1"
 
@@ -21,21 +28,21 @@ def _tainted(name: str, **machine: Any) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("name", [WORKER, "demo-cp-1"])
-def test_the_preview_announces_a_drain(living: Living, name: str) -> None:
-    news = living.props(name, **_tainted(name))
-    living.preview(Owner(), living.props(name), news)
+def test_the_preview_announces_a_drain(cluster: RunningCluster, name: str) -> None:
+    news = cluster.props(name, **_tainted(name))
+    cluster.preview(NodeWithConfig(), cluster.props(name), news)
 
-    (message,) = living.said
+    (message,) = cluster.messages
     assert message.endswith("the taint dedicated:NoExecute are evicted first (drained)")
 
 
-def test_the_pods_are_evicted_before_the_taint_is_added(living: Living) -> None:
-    fake = living.cluster
+def test_the_pods_are_evicted_before_the_taint_is_added(cluster: RunningCluster) -> None:
+    fake = cluster.fake
     fake.pdb_blocked = {WORKER}
-    fake.evict = lambda *_: fake.done.append("evict") or fake.pdb_blocked.clear()
-    update(living, WORKER, **_tainted(WORKER))
+    fake.evict = lambda *_: fake.actions.append("evict") or fake.pdb_blocked.clear()
+    update(cluster, WORKER, **_tainted(WORKER))
 
-    assert fake.done == [
+    assert fake.actions == [
         *(f"cordon {WORKER}", "evict", f"taints {WORKER}"),
         *(f"apply {WORKER} no-reboot", f"uncordon {WORKER}"),
     ]
@@ -44,39 +51,41 @@ def test_the_pods_are_evicted_before_the_taint_is_added(living: Living) -> None:
 @pytest.mark.parametrize("name", [WORKER, "demo-cp-1"])
 @pytest.mark.parametrize("has_other_node", [True, False])
 def test_a_pdb_keeps_the_taint_off_the_node(
-    living: Living, name: str, has_other_node: bool
+    cluster: RunningCluster, name: str, has_other_node: bool
 ) -> None:
-    fake = living.cluster
+    fake = cluster.fake
     fake.pdb_blocked = {name}
     for other in () if has_other_node else fake.nodes.keys() - {name}:
         fake.nodes[other]["spec"]["taints"] = [{"key": "dedicated", "effect": "NoExecute"}]
 
     with pytest.raises(OxideError, match="The disruption budget web"):
-        update(living, name, **_tainted(name))
-    assert fake.done == [f"cordon {name}", f"uncordon {name}"]
+        update(cluster, name, **_tainted(name))
+    assert fake.actions == [f"cordon {name}", f"uncordon {name}"]
 
 
 @pytest.mark.parametrize("limit", [{}, {"tolerationSeconds": 60}], ids=["forever", "limited"])
-def test_pods_that_tolerate_the_taint_forever_stay(living: Living, limit: dict[str, int]) -> None:
-    fake = living.cluster
-    items = living.cluster.items
+def test_pods_that_tolerate_the_taint_forever_stay(
+    cluster: RunningCluster, limit: dict[str, int]
+) -> None:
+    fake = cluster.fake
+    items = cluster.fake.items
     fake.pdb_blocked = {WORKER}
-    fake.evict = lambda *_: fake.done.append("evict") or fake.pdb_blocked.clear()
+    fake.evict = lambda *_: fake.actions.append("evict") or fake.pdb_blocked.clear()
     spec = {"tolerations": [{"key": "dedicated", "operator": "Exists", **limit}]}
     fake.items = lambda path: [
         {**kube_object, "spec": spec} if "/pods" in path else kube_object
         for kube_object in items(path)
     ]
-    update(living, WORKER, **_tainted(WORKER))
+    update(cluster, WORKER, **_tainted(WORKER))
 
-    assert ("evict" in fake.done) is bool(limit)
-    assert f"taints {WORKER}" in fake.done
+    assert ("evict" in fake.actions) is bool(limit)
+    assert f"taints {WORKER}" in fake.actions
 
 
-def test_a_taint_that_the_node_has_already_needs_no_drain(living: Living) -> None:
-    update(living, WORKER, **_tainted(WORKER))
-    living.cluster.done.clear()
-    living.cluster.pdb_blocked = {WORKER}
-    update(living, WORKER, **_tainted(WORKER, **LABELS))
+def test_a_taint_that_the_node_has_already_needs_no_drain(cluster: RunningCluster) -> None:
+    update(cluster, WORKER, **_tainted(WORKER))
+    cluster.fake.actions.clear()
+    cluster.fake.pdb_blocked = {WORKER}
+    update(cluster, WORKER, **_tainted(WORKER, **LABELS))
 
-    assert living.cluster.done == [f"apply {WORKER} no-reboot"]
+    assert cluster.fake.actions == [f"apply {WORKER} no-reboot"]

@@ -13,40 +13,40 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions import server_type
 from tests.support.fake_hetzner import FakeServer, failed, refused
-from tests.support.running_cluster import LABELS, Living, Owner, config
+from tests.support.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
 
 NAME = "demo-worker-1"
 
 
 @pytest.fixture
-def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
-    server = FakeServer(living.cluster, NAME)
+def server(cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
+    server = FakeServer(cluster.fake, NAME)
     monkeypatch.setattr(hetzner_api, "client", lambda *_options: server)
     return server
 
 
-def _change(living: Living, wanted: str = "cpx31", **recorded: Any) -> dict[str, Any]:
-    olds = living.props(NAME, **recorded)
-    return Owner().update(NAME, olds, living.props(NAME, server_type=wanted)).outs or {}
+def _change(cluster: RunningCluster, wanted: str = "cpx31", **recorded: Any) -> dict[str, Any]:
+    olds = cluster.props(NAME, **recorded)
+    return NodeWithConfig().update(NAME, olds, cluster.props(NAME, server_type=wanted)).outs or {}
 
 
-def _failed_change(living: Living, match: str) -> dict[str, Any]:
+def _failed_change(cluster: RunningCluster, match: str) -> dict[str, Any]:
     with pytest.raises(OxideError, match=match):
-        _change(living)
-    ((_, outs, _),) = living.recorded
+        _change(cluster)
+    ((_, outs, _),) = cluster.recorded
     assert outs["pending"] is True
     return outs
 
 
 @pytest.mark.parametrize("starts_after_change", [True, False])
 def test_a_node_is_drained_and_shut_down_before_its_type_changes(
-    living: Living, server: FakeServer, starts_after_change: bool
+    cluster: RunningCluster, server: FakeServer, starts_after_change: bool
 ) -> None:
     server.starts_after_change = starts_after_change
-    outs = _change(living)
+    outs = _change(cluster)
 
     started = [] if starts_after_change else [f"power on {NAME}"]
-    assert living.cluster.done == [
+    assert cluster.fake.actions == [
         *(f"cordon {NAME}", f"shut down {NAME}", "cpx21 -> cpx31"),
         *started,
         f"uncordon {NAME}",
@@ -56,76 +56,76 @@ def test_a_node_is_drained_and_shut_down_before_its_type_changes(
 
 
 def test_a_type_change_waits_for_the_kubelet_to_report_the_new_boot(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
-    _change(living)
+    _change(cluster)
 
-    assert living.cluster.boots[NAME] == 2
-    assert living.cluster.nodes[NAME]["status"]["nodeInfo"]["bootID"] == "boot-2"
+    assert cluster.fake.boots[NAME] == 2
+    assert cluster.fake.nodes[NAME]["status"]["nodeInfo"]["bootID"] == "boot-2"
 
 
 def test_a_node_that_does_not_shut_down_is_powered_off_with_a_warning(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
     server.shuts_down = False
-    _change(living)
+    _change(cluster)
 
-    assert f"power off {NAME}" in living.cluster.done
+    assert f"power off {NAME}" in cluster.fake.actions
     assert server.server_type.name == "cpx31"
-    assert [text for text in living.said if "; powering it off" in text]
+    assert [text for text in cluster.messages if "; powering it off" in text]
 
 
 @pytest.mark.parametrize("error", [refused(), failed()])
 def test_a_node_keeps_running_on_its_old_type_if_the_new_one_is_sold_out(
-    living: Living, server: FakeServer, error: Exception
+    cluster: RunningCluster, server: FakeServer, error: Exception
 ) -> None:
     server.refusal = error
-    outs = _failed_change(living, "demo-worker-1: Hetzner: .*server type not available in fsn1")
+    outs = _failed_change(cluster, "demo-worker-1: Hetzner: .*server type not available in fsn1")
 
     assert server.status == "running"
     assert server.server_type.name == "cpx21"
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
     # The change stays pending whether it is reverted or not. The preview starts from the node's
     # actual type.
     assert outs["server_type"] == "cpx21"
-    reverted = living.props(NAME)
-    assert living.preview(Owner(), outs, reverted)
-    living.cluster.done.clear()
-    assert Owner().update(NAME, outs, reverted).outs["pending"] is False
-    assert living.cluster.done == []
+    reverted = cluster.props(NAME)
+    assert cluster.preview(NodeWithConfig(), outs, reverted)
+    cluster.fake.actions.clear()
+    assert NodeWithConfig().update(NAME, outs, reverted).outs["pending"] is False
+    assert cluster.fake.actions == []
     assert server.labels == {}
 
 
 def test_a_server_that_is_off_starts_although_its_new_type_is_sold_out(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
-    living.cluster.set_unschedulable(NAME, True)
+    cluster.fake.set_unschedulable(NAME, True)
     server.power_off()
     server.refusal = refused()
-    _failed_change(living, "not available")
+    _failed_change(cluster, "not available")
 
     assert server.status == "running"
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
 
 
 def test_a_lost_response_leaves_the_change_pending_and_a_retry_starts_the_server(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
     server.refusal = requests.ConnectionError("connection reset by peer")
-    outs = _failed_change(living, "Hetzner")
+    outs = _failed_change(cluster, "Hetzner")
     server.refusal = None
-    news = living.props(NAME)
-    assert living.preview(Owner(), outs, news)
+    news = cluster.props(NAME)
+    assert cluster.preview(NodeWithConfig(), outs, news)
 
-    Owner().update(NAME, outs, news)
+    NodeWithConfig().update(NAME, outs, news)
 
     assert server.status == "running"
     assert server.server_type.name == "cpx21"
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
 
 
 def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server(
-    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     waits: list[int | None] = []
 
@@ -137,34 +137,36 @@ def test_ctrl_c_ends_a_change_that_takes_long_and_the_next_run_starts_the_server
         patch.setattr(server, "wait_until_finished", time_out)
         patch.setattr(server_type, "is_interrupted", lambda: len(waits) == 3)
         outs = _failed_change(
-            living,
+            cluster,
             f"{NAME}: interrupted while Hetzner was changing the server type; the server stays off",
         )
     assert waits == [60, 60, 60]
     assert server.status == "off"
-    assert living.cluster.cordoned() == [NAME]
+    assert cluster.fake.cordoned() == [NAME]
 
-    news = living.props(NAME, server_type="cpx31")
-    assert living.preview(Owner(), outs, news)
-    Owner().update(NAME, outs, news)
-    assert f"power on {NAME}" in living.cluster.done
-    assert living.cluster.cordoned() == []
+    news = cluster.props(NAME, server_type="cpx31")
+    assert cluster.preview(NodeWithConfig(), outs, news)
+    NodeWithConfig().update(NAME, outs, news)
+    assert f"power on {NAME}" in cluster.fake.actions
+    assert cluster.fake.cordoned() == []
 
 
 def test_a_type_that_is_listed_as_unavailable_gets_a_warning_and_is_tried(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
     server.offers.available = False
-    assert living.preview(Owner(), living.props(NAME), living.props(NAME, server_type="cpx31"))
-    assert "cpx31 is listed as unavailable in fsn1" in living.said[0]
+    assert cluster.preview(
+        NodeWithConfig(), cluster.props(NAME), cluster.props(NAME, server_type="cpx31")
+    )
+    assert "cpx31 is listed as unavailable in fsn1" in cluster.messages[0]
 
-    _change(living)
+    _change(cluster)
 
     assert server.server_type.name == "cpx31"
 
 
 def test_a_preview_queries_an_unreachable_hetzner_api_only_once(
-    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     requested_ids: list[int] = []
 
@@ -174,135 +176,141 @@ def test_a_preview_queries_an_unreachable_hetzner_api_only_once(
 
     monkeypatch.setattr(server, "get_by_id", get_by_id)
     for name in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
-        olds = living.props(name)
-        news = living.props(name, server_type="cpx31")
-        assert living.preview(Owner(), olds, news)
+        olds = cluster.props(name)
+        news = cluster.props(name, server_type="cpx31")
+        assert cluster.preview(NodeWithConfig(), olds, news)
 
     assert len(requested_ids) == 1
 
 
-def test_a_type_with_a_smaller_disk_shuts_nothing_down(living: Living, server: FakeServer) -> None:
+def test_a_type_with_a_smaller_disk_shuts_nothing_down(
+    cluster: RunningCluster, server: FakeServer
+) -> None:
     server.offers.disk = server.primary_disk_size - 1
 
-    _failed_change(living, "stays cpx21")
+    _failed_change(cluster, "stays cpx21")
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
-def test_a_server_of_the_right_type_is_left_alone(living: Living, server: FakeServer) -> None:
+def test_a_server_of_the_right_type_is_left_alone(
+    cluster: RunningCluster, server: FakeServer
+) -> None:
     server.server_type.name = "cpx31"
-    _change(living)
+    _change(cluster)
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
 @pytest.mark.parametrize("is_reverted", [False, True])
 def test_a_server_left_off_by_a_killed_run_is_started(
-    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch, is_reverted: bool
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch, is_reverted: bool
 ) -> None:
     """The killed run has also staged a config, with which the server boots."""
 
     class Killed(BaseException):
         pass
 
-    olds = living.props(NAME)
+    olds = cluster.props(NAME)
     reverted = {**olds, "server_type": "cpx31"}
     news = {**reverted, **config(NAME, **LABELS)}
     with monkeypatch.context() as patch:
         patch.setattr(server, "power_on", Mock(side_effect=Killed))
         with pytest.raises(Killed):
-            Owner().update(NAME, olds, news)
-    living.cluster.done.clear()
+            NodeWithConfig().update(NAME, olds, news)
+    cluster.fake.actions.clear()
     wanted = reverted if is_reverted else news
-    Owner().update(NAME, olds, wanted)
+    NodeWithConfig().update(NAME, olds, wanted)
 
     applied = [f"apply {NAME} no-reboot"] if is_reverted else []
-    assert living.cluster.done == [f"power on {NAME}", *applied, f"uncordon {NAME}"]
-    assert living.cluster.configs[NAME] == wanted["machine_configuration"]
+    assert cluster.fake.actions == [f"power on {NAME}", *applied, f"uncordon {NAME}"]
+    assert cluster.fake.configs[NAME] == wanted["machine_configuration"]
 
 
 def test_a_server_that_is_off_changes_its_type_without_a_drain(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
     server.power_off()
-    living.cluster.done.clear()
-    olds = living.props(NAME)
-    Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
+    cluster.fake.actions.clear()
+    olds = cluster.props(NAME)
+    NodeWithConfig().update(NAME, olds, {**olds, "server_type": "cpx31"})
 
-    assert living.cluster.done == ["cpx21 -> cpx31", f"power on {NAME}"]
+    assert cluster.fake.actions == ["cpx21 -> cpx31", f"power on {NAME}"]
 
 
-def test_a_node_that_cannot_be_drained_keeps_running(living: Living, server: FakeServer) -> None:
-    living.cluster.pdb_blocked = {NAME}
-    _failed_change(living, "timed out waiting for the drain")
+def test_a_node_that_cannot_be_drained_keeps_running(
+    cluster: RunningCluster, server: FakeServer
+) -> None:
+    cluster.fake.pdb_blocked = {NAME}
+    _failed_change(cluster, "timed out waiting for the drain")
 
-    assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
+    assert cluster.fake.actions == [f"cordon {NAME}", f"uncordon {NAME}"]
     assert server.status == "running"
 
 
 def test_the_other_workers_are_checked_again_after_a_long_drain(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
-    living.cluster.pdb_blocked = {NAME}
+    cluster.fake.pdb_blocked = {NAME}
 
     def unblock_and_kill_peer() -> None:
-        living.cluster.pdb_blocked.clear()
-        living.cluster.kill("demo-worker-2")
+        cluster.fake.pdb_blocked.clear()
+        cluster.fake.kill("demo-worker-2")
 
-    living.cluster.clock.after(30, unblock_and_kill_peer)
-    _failed_change(living, "demo-worker-2 of pool worker not in service")
+    cluster.fake.clock.after(30, unblock_and_kill_peer)
+    _failed_change(cluster, "demo-worker-2 of pool worker not in service")
 
-    assert living.cluster.done == [f"cordon {NAME}", f"uncordon {NAME}"]
+    assert cluster.fake.actions == [f"cordon {NAME}", f"uncordon {NAME}"]
 
 
 def test_an_unreachable_node_that_is_ready_is_not_powered_off(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
-    olds = living.props(NAME)
-    del living.cluster.alive[living.cluster.addresses[NAME]]
+    olds = cluster.props(NAME)
+    del cluster.fake.alive[cluster.fake.addresses[NAME]]
 
     with pytest.raises(OxideError, match="does not answer and cannot be changed"):
-        Owner().update(NAME, olds, {**olds, "server_type": "cpx31"})
+        NodeWithConfig().update(NAME, olds, {**olds, "server_type": "cpx31"})
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
 def test_a_new_server_of_the_desired_type_is_not_changed(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
-    Owner().create(living.props(NAME))
+    NodeWithConfig().create(cluster.props(NAME))
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
 def test_a_new_node_on_a_server_of_another_type_is_changed(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
-    Owner().create(living.props(NAME, server_type="cpx31"))
+    NodeWithConfig().create(cluster.props(NAME, server_type="cpx31"))
 
     assert server.server_type.name == "cpx31"
 
 
 def test_a_server_that_does_not_boot_fails_after_the_node_timeout(
-    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(server, "_on", lambda: setattr(server, "status", "running"))
-    _failed_change(living, "demo-worker-1 to boot after 300 s")
+    _failed_change(cluster, "demo-worker-1 to boot after 300 s")
 
 
 def test_the_disk_size_error_advises_a_new_generation_only_for_workers(
-    living: Living, server: FakeServer
+    cluster: RunningCluster, server: FakeServer
 ) -> None:
     server.offers.disk = 20
     for name, has_generations in (("demo-cp-1", False), (NAME, True)):
-        olds = living.props(name)
+        olds = cluster.props(name)
         with pytest.raises(OxideError, match="and cannot shrink") as refused:
-            living.preview(Owner(), olds, {**olds, "server_type": "cpx11"})
+            cluster.preview(NodeWithConfig(), olds, {**olds, "server_type": "cpx11"})
         assert ("generation" in str(refused.value).lower()) is has_generations
 
 
 def test_a_preview_checks_the_next_node_after_a_hetzner_api_error(
-    living: Living, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Only a timeout skips the queries for the remaining nodes."""
     server.offers.available = False
@@ -316,10 +324,10 @@ def test_a_preview_checks_the_next_node_after_a_hetzner_api_error(
 
     monkeypatch.setattr(server, "get_by_id", reject_once)
     for name in ("demo-worker-2", NAME):
-        olds = living.props(name)
-        living.preview(Owner(), olds, {**olds, "server_type": "cpx31"})
+        olds = cluster.props(name)
+        cluster.preview(NodeWithConfig(), olds, {**olds, "server_type": "cpx31"})
 
-    assert [text.partition(":")[0] for text in living.said if "listed as" in text] == [NAME]
+    assert [text.partition(":")[0] for text in cluster.messages if "listed as" in text] == [NAME]
 
 
 @pytest.mark.parametrize(
@@ -332,10 +340,15 @@ def test_a_preview_checks_the_next_node_after_a_hetzner_api_error(
     ],
 )
 def test_a_change_of_the_family_warns_of_the_firmware_unless_it_reverts_a_failure(
-    living: Living, server: FakeServer, name: str, wanted: str, pending: bool, advice: str | None
+    cluster: RunningCluster,
+    server: FakeServer,
+    name: str,
+    wanted: str,
+    pending: bool,
+    advice: str | None,
 ) -> None:
-    olds = living.props(name, pending=pending)
-    living.preview(Owner(), olds, living.props(name, server_type=wanted))
+    olds = cluster.props(name, pending=pending)
+    cluster.preview(NodeWithConfig(), olds, cluster.props(name, server_type=wanted))
 
-    warnings = [text for text in living.said if "firmware" in text]
+    warnings = [text for text in cluster.messages if "firmware" in text]
     assert [text.endswith(advice or "") for text in warnings] == [True] * bool(advice)

@@ -12,44 +12,46 @@ from oxide_components.provider.nodes import loop
 from oxide_components.provider.nodes.actions import talos_upgrade
 from oxide_components.provider.nodes.polling import is_api_down
 from tests.support.fake_hetzner import FakeServer
-from tests.support.running_cluster import LABELS, Living, Owner, config
+from tests.support.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
 
 NEW = {"talos_version": "v1.13.8"}
 
 
 @pytest.fixture(autouse=True)
-def server(living: Living, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
+def server(cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> FakeServer:
     """The server of demo-worker-1, which also stands in for all others."""
-    server = FakeServer(living.cluster, "demo-worker-1")
+    server = FakeServer(cluster.fake, "demo-worker-1")
     monkeypatch.setattr(hetzner_api, "client", lambda *_: server)
     return server
 
 
-def _upgrade(living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any) -> Any:
+def _upgrade(
+    cluster: RunningCluster, name: str, olds: dict[str, Any] | None = None, **news: Any
+) -> Any:
     """Upgrade a node and return the resulting state."""
-    update = Owner().update(name, olds or living.props(name), living.props(name, **news))
+    update = NodeWithConfig().update(name, olds or cluster.props(name), cluster.props(name, **news))
     return update.outs or {}
 
 
-def _actions(living: Living) -> list[str]:
-    return living.cluster.done
+def _actions(cluster: RunningCluster) -> list[str]:
+    return cluster.fake.actions
 
 
 def _failed_upgrade(
-    living: Living, name: str, olds: dict[str, Any] | None = None, **news: Any
+    cluster: RunningCluster, name: str, olds: dict[str, Any] | None = None, **news: Any
 ) -> Any:
     """Return the state and the error after a failed upgrade."""
     with pytest.raises(OxideError):
-        _upgrade(living, name, olds, **news)
-    _, outs, reason = living.recorded[-1]
+        _upgrade(cluster, name, olds, **news)
+    _, outs, reason = cluster.recorded[-1]
     return outs, reason
 
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
-def test_a_node_is_out_of_service_while_it_is_upgraded(living: Living, name: str) -> None:
-    outs = _upgrade(living, name, **NEW)
+def test_a_node_is_out_of_service_while_it_is_upgraded(cluster: RunningCluster, name: str) -> None:
+    outs = _upgrade(cluster, name, **NEW)
 
-    assert _actions(living) == [
+    assert _actions(cluster) == [
         f"cordon {name}",
         f"upgrade {name} v1.13.8",
         f"reboot {name}",
@@ -59,42 +61,42 @@ def test_a_node_is_out_of_service_while_it_is_upgraded(living: Living, name: str
 
 
 def test_a_pod_without_a_controller_is_named_and_not_evicted_for_a_restart(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An eviction would delete it permanently."""
-    items = living.cluster.items
+    items = cluster.fake.items
     evicted: list[str] = []
     pod = {"metadata": {"name": "debug", "namespace": "shop"}}
 
     def with_pod(path: str) -> list[dict[str, Any]]:
         return [pod] if path.endswith("nodeName%3Ddemo-worker-1") and not evicted else items(path)
 
-    monkeypatch.setattr(living.cluster, "items", with_pod)
-    monkeypatch.setattr(living.cluster, "evict", lambda _namespace, name: evicted.append(name))
+    monkeypatch.setattr(cluster.fake, "items", with_pod)
+    monkeypatch.setattr(cluster.fake, "evict", lambda _namespace, name: evicted.append(name))
 
-    _upgrade(living, "demo-worker-1", **NEW)
+    _upgrade(cluster, "demo-worker-1", **NEW)
 
     assert evicted == []
-    assert any("shop/debug will be lost in the restart" in text for text in living.said)
+    assert any("shop/debug will be lost in the restart" in text for text in cluster.messages)
 
 
-def test_the_new_talos_boots_with_the_new_config(living: Living) -> None:
+def test_the_new_talos_boots_with_the_new_config(cluster: RunningCluster) -> None:
     name = "demo-cp-2"
     changed = config(name, **LABELS)
-    _upgrade(living, name, **NEW, **changed)
+    _upgrade(cluster, name, **NEW, **changed)
 
-    assert _actions(living) == [
+    assert _actions(cluster) == [
         *(f"cordon {name}", f"upgrade {name} v1.13.8", f"apply {name} staged"),
         *(f"reboot {name}", f"uncordon {name}"),
     ]
-    assert living.cluster.configs[name] == changed["machine_configuration"]
+    assert cluster.fake.configs[name] == changed["machine_configuration"]
 
 
 def test_a_config_that_only_the_new_talos_accepts_is_applied_after_the_reboot(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     name = "demo-worker-1"
-    fake = living.cluster
+    fake = cluster.fake
     changed = config(name, **LABELS)
 
     def reject() -> None:
@@ -102,13 +104,17 @@ def test_a_config_that_only_the_new_talos_accepts_is_applied_after_the_reboot(
             raise TalosError("talosctl apply-config on node: not registered")
 
     fake.before_call["apply-config"] = reject
-    _upgrade(living, name, **NEW, **changed)
+    _upgrade(cluster, name, **NEW, **changed)
 
-    assert _actions(living)[2:] == [f"reboot {name}", f"apply {name} no-reboot", f"uncordon {name}"]
+    assert _actions(cluster)[2:] == [
+        f"reboot {name}",
+        f"apply {name} no-reboot",
+        f"uncordon {name}",
+    ]
     assert fake.configs[name] == changed["machine_configuration"]
 
 
-def _killed_after_installation(living: Living, name: str) -> None:
+def _killed_after_installation(cluster: RunningCluster, name: str) -> None:
     """Simulate a run that is killed between the installation and the reboot."""
 
     class Killed(BaseException):
@@ -117,73 +123,77 @@ def _killed_after_installation(living: Living, name: str) -> None:
     def kill() -> None:
         raise Killed
 
-    living.cluster.before_call["reboot"] = kill
+    cluster.fake.before_call["reboot"] = kill
     with pytest.raises(Killed):
-        _upgrade(living, name, **NEW)
-    living.cluster.before_call.clear()
+        _upgrade(cluster, name, **NEW)
+    cluster.fake.before_call.clear()
 
 
 @pytest.mark.parametrize("hold_reason", ["", "rollout.pause"])
 def test_an_upgrade_that_is_reverted_after_its_installation_never_starts(
-    living: Living, hold_reason: str
+    cluster: RunningCluster, hold_reason: str
 ) -> None:
     """Ctrl-C stopped the run, but Talos finished the installation."""
     name = "demo-worker-1"
 
     def interrupted() -> None:
-        living.cluster.before_call.clear()
-        living.cluster.installed[name] = "v1.13.8"
+        cluster.fake.before_call.clear()
+        cluster.fake.installed[name] = "v1.13.8"
         raise OxideError("talosctl upgrade on 10.0.1.1: interrupted")
 
-    living.cluster.before_call["upgrade"] = interrupted
-    outs, _ = _failed_upgrade(living, name, **NEW)
-    assert living.cluster.installed[name] == "v1.13.8"
-    _upgrade(living, name, outs, held=hold_reason)
+    cluster.fake.before_call["upgrade"] = interrupted
+    outs, _ = _failed_upgrade(cluster, name, **NEW)
+    assert cluster.fake.installed[name] == "v1.13.8"
+    _upgrade(cluster, name, outs, held=hold_reason)
 
-    assert living.cluster.installed[name] == "v1.13.9"
+    assert cluster.fake.installed[name] == "v1.13.9"
 
 
-def test_a_node_stays_pending_if_an_installation_cannot_be_reverted(living: Living) -> None:
+def test_a_node_stays_pending_if_an_installation_cannot_be_reverted(
+    cluster: RunningCluster,
+) -> None:
     name = "demo-worker-1"
-    _killed_after_installation(living, name)
-    living.cluster.images_missing = True
-    outs, reason = _failed_upgrade(living, name, living.props(name, pending=True))
+    _killed_after_installation(cluster, name)
+    cluster.fake.images_missing = True
+    outs, reason = _failed_upgrade(cluster, name, cluster.props(name, pending=True))
 
     assert f"{name} may boot a Talos version other than v1.13.9" in reason
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
     assert outs["pending"] is True
 
 
 def test_a_paused_upgrade_that_the_node_already_runs_is_recorded_as_complete(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     """Hetzner rejected the new type, and the server booted the new Talos version."""
     name = "demo-worker-1"
-    living.cluster.versions[name] = "v1.13.8"
-    olds = living.props(name, pending=True)
+    cluster.fake.versions[name] = "v1.13.8"
+    olds = cluster.props(name, pending=True)
     news = {**olds, **NEW, "held": "rollout.pause"}
-    outs = Owner().update(name, olds, news).outs or {}
+    outs = NodeWithConfig().update(name, olds, news).outs or {}
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
 
-def test_a_new_node_is_upgraded_even_while_the_rollout_is_paused(living: Living) -> None:
-    living.cluster.versions["demo-worker-1"] = "v1.13.8"
-    created = Owner().create(living.props("demo-worker-1", held="rollout.pause"))
+def test_a_new_node_is_upgraded_even_while_the_rollout_is_paused(cluster: RunningCluster) -> None:
+    cluster.fake.versions["demo-worker-1"] = "v1.13.8"
+    created = NodeWithConfig().create(cluster.props("demo-worker-1", held="rollout.pause"))
 
-    assert living.cluster.versions["demo-worker-1"] == "v1.13.9"
+    assert cluster.fake.versions["demo-worker-1"] == "v1.13.9"
     assert (created.outs or {})["pending"] is False
 
 
-def test_a_pending_node_has_a_diff_even_while_the_rollout_is_paused(living: Living) -> None:
-    olds = living.props("demo-worker-1", pending=True)
+def test_a_pending_node_has_a_diff_even_while_the_rollout_is_paused(
+    cluster: RunningCluster,
+) -> None:
+    olds = cluster.props("demo-worker-1", pending=True)
     news = {**olds, **NEW, "held": "rollout.pause"}
 
-    assert living.preview(Owner(), olds, news)
+    assert cluster.preview(NodeWithConfig(), olds, news)
 
 
 def test_the_etcd_snapshot_comes_from_another_control_plane(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The node being changed may have no etcd, and then hangs for ten minutes."""
     snapshot_sources: list[str] = []
@@ -192,18 +202,18 @@ def test_the_etcd_snapshot_comes_from_another_control_plane(
         snapshot_sources.extend(node.name for node in props.control_planes)
 
     monkeypatch.setattr(talos_upgrade.etcd_snapshot, "take_once", take)
-    _upgrade(living, "demo-cp-1", **NEW)
+    _upgrade(cluster, "demo-cp-1", **NEW)
 
     assert snapshot_sources == ["demo-cp-2", "demo-cp-3", "demo-cp-1"]
 
 
-def test_an_image_that_is_not_found_leaves_the_node_in_service(living: Living) -> None:
-    living.cluster.images_missing = True
-    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
+def test_an_image_that_is_not_found_leaves_the_node_in_service(cluster: RunningCluster) -> None:
+    cluster.fake.images_missing = True
+    outs, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
 
     assert "demo-cp-2 keeps Talos v1.13.9" in reason
     assert "not found" in reason
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
@@ -212,82 +222,84 @@ def test_an_image_that_is_not_found_leaves_the_node_in_service(living: Living) -
     [("budget", "The disruption budget web needs 3"), ("image", "failed to pull image")],
 )
 def test_a_failed_uncordon_does_not_hide_the_original_upgrade_error(
-    living: Living, obstacle: str, match: str
+    cluster: RunningCluster, obstacle: str, match: str
 ) -> None:
     if obstacle == "budget":
-        living.cluster.pdb_blocked = {"demo-cp-2"}
-        living.cluster.clock.after(59, lambda: setattr(living.cluster, "uncordon_fails", True))
+        cluster.fake.pdb_blocked = {"demo-cp-2"}
+        cluster.fake.clock.after(59, lambda: setattr(cluster.fake, "uncordon_fails", True))
     else:
-        living.cluster.uncordon_fails = True
-        living.cluster.before_call["upgrade"] = lambda: setattr(
-            living.cluster, "images_missing", True
-        )
-    _, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
+        cluster.fake.uncordon_fails = True
+        cluster.fake.before_call["upgrade"] = lambda: setattr(cluster.fake, "images_missing", True)
+    _, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
 
     assert match in reason
-    assert any("demo-cp-2 is not back in service yet: PATCH" in text for text in living.said)
+    assert any("demo-cp-2 is not back in service yet: PATCH" in text for text in cluster.messages)
 
 
 def test_a_node_keeps_its_talos_when_another_has_died_during_the_installation(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
-    living.cluster.before_call["upgrade"] = lambda: living.cluster.alive.pop("10.0.0.13", None)
-    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
+    cluster.fake.before_call["upgrade"] = lambda: cluster.fake.alive.pop("10.0.0.13", None)
+    outs, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
 
     assert "demo-cp-3" in reason
-    assert "reboot demo-cp-2" not in _actions(living)
-    assert living.cluster.installed["demo-cp-2"] == "v1.13.9"
-    assert living.cluster.cordoned() == []
+    assert "reboot demo-cp-2" not in _actions(cluster)
+    assert cluster.fake.installed["demo-cp-2"] == "v1.13.9"
+    assert cluster.fake.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
-def test_a_node_is_uncordoned_even_if_its_installation_cannot_be_reverted(living: Living) -> None:
+def test_a_node_is_uncordoned_even_if_its_installation_cannot_be_reverted(
+    cluster: RunningCluster,
+) -> None:
     def fail() -> None:
-        if living.cluster.alive.pop("10.0.0.13", None) is None:
-            living.cluster.images_missing = True
+        if cluster.fake.alive.pop("10.0.0.13", None) is None:
+            cluster.fake.images_missing = True
 
-    living.cluster.before_call["upgrade"] = fail
-    _, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
+    cluster.fake.before_call["upgrade"] = fail
+    _, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
 
     assert "demo-cp-3" in reason
     assert "demo-cp-2 may boot a Talos version other than v1.13.9 on its next reboot" in reason
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
 
 
-def test_a_rolled_back_node_is_uncordoned_and_recorded_with_its_old_version(living: Living) -> None:
-    living.cluster.falls_back.add("demo-cp-2")
-    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
+def test_a_rolled_back_node_is_uncordoned_and_recorded_with_its_old_version(
+    cluster: RunningCluster,
+) -> None:
+    cluster.fake.falls_back.add("demo-cp-2")
+    outs, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
 
     assert "demo-cp-2 did not boot Talos v1.13.8 and has rolled back to v1.13.9" in reason
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
 @pytest.mark.parametrize("is_pending", [False, True])
 def test_a_node_can_still_roll_back_when_a_killed_upgrade_is_retried(
-    living: Living, is_pending: bool
+    cluster: RunningCluster, is_pending: bool
 ) -> None:
     name = "demo-worker-1"
     # Killed after the installation: the node is cordoned, and a refresh may have found that.
-    _killed_after_installation(living, name)
-    living.cluster.falls_back.add(name)
-    _, reason = _failed_upgrade(living, name, living.props(name, pending=is_pending), **NEW)
+    _killed_after_installation(cluster, name)
+    cluster.fake.falls_back.add(name)
+    _, reason = _failed_upgrade(cluster, name, cluster.props(name, pending=is_pending), **NEW)
 
     assert f"{name} did not boot Talos v1.13.8 and has rolled back to v1.13.9" in reason
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
 
 
-def test_an_installation_that_a_killed_run_has_begun_is_waited_for(living: Living) -> None:
-    start = living.cluster.clock.now
+def test_an_installation_that_a_killed_run_has_begun_is_waited_for(cluster: RunningCluster) -> None:
+    start = cluster.fake.clock.now
 
     def refuse() -> None:
-        if living.cluster.clock.now < start + 90:
+        if cluster.fake.clock.now < start + 90:
             raise TalosError(
                 "talosctl upgrade: another installation/upgrade is already in progress"
             )
 
-    living.cluster.before_call["upgrade"] = refuse
-    outs = _upgrade(living, "demo-cp-2", **NEW)
+    cluster.fake.before_call["upgrade"] = refuse
+    outs = _upgrade(cluster, "demo-cp-2", **NEW)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
@@ -300,52 +312,52 @@ NEWER = {"talos_version": "v1.14.8"}
 
 
 @pytest.fixture
-def upgraded(living: Living) -> Living:
+def upgraded(cluster: RunningCluster) -> RunningCluster:
     """The cluster with a Talos whose etcd is a minor newer."""
-    living.cluster.versions.update(dict.fromkeys(living.cluster.versions, "v1.14.8"))
-    living.cluster.etcd.follow()
-    return living
+    cluster.fake.versions.update(dict.fromkeys(cluster.fake.versions, "v1.14.8"))
+    cluster.fake.etcd.follow()
+    return cluster
 
 
 def _change_version(
-    living: Living, name: str, before: dict[str, Any], after: dict[str, Any]
+    cluster: RunningCluster, name: str, before: dict[str, Any], after: dict[str, Any]
 ) -> Any:
-    return _upgrade(living, name, living.props(name, **before), **after)
+    return _upgrade(cluster, name, cluster.props(name, **before), **after)
 
 
 def test_control_planes_can_be_downgraded_and_upgraded_across_an_etcd_minor(
-    upgraded: Living,
+    upgraded: RunningCluster,
 ) -> None:
-    etcd = upgraded.cluster.etcd
+    etcd = upgraded.fake.etcd
     for before, after, minor in ((NEWER, OLD, Minor(3, 6)), (OLD, NEWER, Minor(3, 7))):
         for name in CONTROL_PLANES:
             _change_version(upgraded, name, before, after)
             assert all(etcd.is_running(member) for member in CONTROL_PLANES)
-        upgraded.cluster.clock.sleep(5)
+        upgraded.fake.clock.sleep(5)
         etcd.follow()
         assert (etcd.cluster_version, etcd.target) == (minor, None)
 
 
 def test_an_upgrade_to_an_unknown_talos_cancels_a_leftover_downgrade_of_etcd(
-    upgraded: Living,
+    upgraded: RunningCluster,
 ) -> None:
-    upgraded.cluster.client = "v1.15.0"
+    upgraded.fake.client = "v1.15.0"
     newest = {**NEWER, "talos_version": DEFAULT_TALOS_VERSION}
     for name in CONTROL_PLANES:
         _change_version(upgraded, name, NEWER, newest)
-    upgraded.cluster.etcd.target = Minor(3, 6)
+    upgraded.fake.etcd.target = Minor(3, 6)
 
     _change_version(upgraded, "demo-cp-1", newest, {**NEWER, "talos_version": "v1.15.0"})
 
-    assert upgraded.cluster.etcd.target is None
-    assert upgraded.cluster.versions["demo-cp-1"] == "v1.15.0"
+    assert upgraded.fake.etcd.target is None
+    assert upgraded.fake.versions["demo-cp-1"] == "v1.15.0"
 
 
 def test_a_rollback_takes_its_snapshot_after_the_etcd_downgrade(
-    upgraded: Living, monkeypatch: pytest.MonkeyPatch
+    upgraded: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     etcd_versions: list[Minor] = []
-    etcd = upgraded.cluster.etcd
+    etcd = upgraded.fake.etcd
     monkeypatch.setattr(
         talos_upgrade.etcd_snapshot,
         "take_once",
@@ -356,45 +368,45 @@ def test_a_rollback_takes_its_snapshot_after_the_etcd_downgrade(
     assert etcd_versions == [Minor(3, 6)]
 
 
-def test_a_rollback_that_a_killed_run_has_begun_resumes(upgraded: Living) -> None:
-    upgraded.cluster.etcd.downgrade("enable", "3.6")
+def test_a_rollback_that_a_killed_run_has_begun_resumes(upgraded: RunningCluster) -> None:
+    upgraded.fake.etcd.downgrade("enable", "3.6")
     _change_version(upgraded, "demo-cp-1", NEWER, OLD)
 
-    assert upgraded.cluster.etcd.is_running("demo-cp-1")
+    assert upgraded.fake.etcd.is_running("demo-cp-1")
 
 
-def test_a_rollback_waits_for_etcds_cluster_version_to_catch_up(upgraded: Living) -> None:
-    etcd = upgraded.cluster.etcd
+def test_a_rollback_waits_for_etcds_cluster_version_to_catch_up(upgraded: RunningCluster) -> None:
+    etcd = upgraded.fake.etcd
     etcd.cluster_version = Minor(3, 6)
-    upgraded.cluster.clock.after(4, etcd.follow)
+    upgraded.fake.clock.after(4, etcd.follow)
     _change_version(upgraded, "demo-cp-1", NEWER, OLD)
 
     assert etcd.is_running("demo-cp-1")
 
 
-def test_a_partial_rollback_can_be_reverted(upgraded: Living) -> None:
+def test_a_partial_rollback_can_be_reverted(upgraded: RunningCluster) -> None:
     _change_version(upgraded, "demo-cp-1", NEWER, OLD)
     _change_version(upgraded, "demo-cp-1", OLD, NEWER)
-    upgraded.cluster.etcd.follow()
+    upgraded.fake.etcd.follow()
 
-    assert (upgraded.cluster.etcd.cluster_version, upgraded.cluster.etcd.target) == (
+    assert (upgraded.fake.etcd.cluster_version, upgraded.fake.etcd.target) == (
         Minor(3, 7),
         None,
     )
 
 
-def test_reverting_a_failed_rollback_cancels_the_etcd_downgrade(upgraded: Living) -> None:
-    upgraded.cluster.pdb_blocked = {"demo-cp-1"}
+def test_reverting_a_failed_rollback_cancels_the_etcd_downgrade(upgraded: RunningCluster) -> None:
+    upgraded.fake.pdb_blocked = {"demo-cp-1"}
     outs, _ = _failed_upgrade(upgraded, "demo-cp-1", upgraded.props("demo-cp-1", **NEWER), **OLD)
-    assert upgraded.cluster.etcd.target is not None
+    assert upgraded.fake.etcd.target is not None
     _upgrade(upgraded, "demo-cp-1", outs, **NEWER)
 
-    assert upgraded.cluster.etcd.target is None
+    assert upgraded.fake.etcd.target is None
 
 
-def _downgrade_only_control_plane(living: Living) -> dict[str, Any]:
+def _downgrade_only_control_plane(cluster: RunningCluster) -> dict[str, Any]:
     """Inputs of a single control plane that was downgraded to a Talos with an older etcd."""
-    fake = living.cluster
+    fake = cluster.fake
     for name in CONTROL_PLANES[1:]:
         del fake.alive[fake.addresses[name]]
         del fake.members[name]
@@ -405,36 +417,36 @@ def _downgrade_only_control_plane(living: Living) -> dict[str, Any]:
         fake.api_down = False
 
     fake.before_call["reboot"] = serve
-    (control_plane, *_) = living.props("demo-cp-1")["control_planes"]
+    (control_plane, *_) = cluster.props("demo-cp-1")["control_planes"]
     return {"control_planes": [control_plane], "etcd_snapshot_directory": "/dev/null/none"}
 
 
 def test_an_upgrade_repairs_a_single_control_plane_whose_etcd_is_too_old(
-    upgraded: Living,
+    upgraded: RunningCluster,
 ) -> None:
     single_node = _downgrade_only_control_plane(upgraded)
     olds = upgraded.props("demo-cp-1", **single_node, **NEWER, pending=True)
     outs = _upgrade(upgraded, "demo-cp-1", olds, **single_node, **NEWER)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.14.8", False)
-    assert upgraded.cluster.etcd.is_running("demo-cp-1")
+    assert upgraded.fake.etcd.is_running("demo-cp-1")
 
 
 def test_a_retry_of_an_interrupted_repair_reinstalls_the_running_talos_first(
-    upgraded: Living,
+    upgraded: RunningCluster,
 ) -> None:
     def interrupted() -> None:
         raise OxideError("talosctl upgrade on 10.0.0.11: interrupted")
 
     single_node = _downgrade_only_control_plane(upgraded)
-    upgraded.cluster.before_call["upgrade"] = interrupted
+    upgraded.fake.before_call["upgrade"] = interrupted
     olds = upgraded.props("demo-cp-1", **single_node, **NEWER, pending=True)
     outs, reason = _failed_upgrade(upgraded, "demo-cp-1", olds, **single_node, **NEWER)
 
     assert outs["pending"] is True
     assert "Talos may finish the installation of v1.14.8 anyway" in reason
 
-    upgraded.cluster.before_call.pop("upgrade")
+    upgraded.fake.before_call.pop("upgrade")
     _upgrade(upgraded, "demo-cp-1", outs, **single_node, **NEWER)
 
     # The running Talos is installed first, so that the boot loader can fall back to it.
@@ -445,7 +457,7 @@ def test_a_retry_of_an_interrupted_repair_reinstalls_the_running_talos_first(
 
 
 def test_the_error_for_an_etcd_older_than_its_data_names_the_talos_to_set(
-    upgraded: Living,
+    upgraded: RunningCluster,
 ) -> None:
     single_node = _downgrade_only_control_plane(upgraded)
     olds = upgraded.props("demo-cp-1", **single_node, **NEWER, pending=True)
@@ -458,10 +470,10 @@ def test_the_error_for_an_etcd_older_than_its_data_names_the_talos_to_set(
 
 
 def test_a_node_that_never_boots_stays_cordoned_and_the_error_lists_fixes(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
-    living.cluster.never_boots.add("demo-cp-2")
-    outs, reason = _failed_upgrade(living, "demo-cp-2", **NEW)
+    cluster.fake.never_boots.add("demo-cp-2")
+    outs, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
 
     assert "demo-cp-2 to boot after 300 s" in reason
     for advice in (
@@ -471,95 +483,97 @@ def test_a_node_that_never_boots_stays_cordoned_and_the_error_lists_fixes(
         "`pulumi up` again",
     ):
         assert advice in reason
-    assert living.cluster.cordoned() == ["demo-cp-2"]
+    assert cluster.fake.cordoned() == ["demo-cp-2"]
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
 
-def test_the_boot_menu_is_advised_before_an_erase_also_in_a_retry(living: Living) -> None:
-    living.cluster.never_boots.add("demo-cp-2")
-    outs, first = _failed_upgrade(living, "demo-cp-2", **NEW)
-    _, second = _failed_upgrade(living, "demo-cp-2", outs, **NEW)
+def test_the_boot_menu_is_advised_before_an_erase_also_in_a_retry(cluster: RunningCluster) -> None:
+    cluster.fake.never_boots.add("demo-cp-2")
+    outs, first = _failed_upgrade(cluster, "demo-cp-2", **NEW)
+    _, second = _failed_upgrade(cluster, "demo-cp-2", outs, **NEW)
 
     for reason in (first, second):
         assert reason.index("select Talos v1.13.9 in the boot menu") < reason.index("oxide replace")
         assert "Do not select 'Reset'" in reason
 
 
-def test_a_node_that_was_brought_back_is_not_upgraded_again(living: Living) -> None:
-    living.cluster.never_boots.add("demo-cp-2")
-    outs, _ = _failed_upgrade(living, "demo-cp-2", **NEW)
-    living.cluster.boot("demo-cp-2")
-    outs = _upgrade(living, "demo-cp-2", outs, **NEW)
+def test_a_node_that_was_brought_back_is_not_upgraded_again(cluster: RunningCluster) -> None:
+    cluster.fake.never_boots.add("demo-cp-2")
+    outs, _ = _failed_upgrade(cluster, "demo-cp-2", **NEW)
+    cluster.fake.boot("demo-cp-2")
+    outs = _upgrade(cluster, "demo-cp-2", outs, **NEW)
 
-    assert [action for action in _actions(living) if action.startswith("upgrade")] == [
+    assert [action for action in _actions(cluster) if action.startswith("upgrade")] == [
         "upgrade demo-cp-2 v1.13.8"
     ]
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.8", False)
 
 
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
 def test_a_dead_node_that_has_failed_before_is_named_within_two_minutes(
-    living: Living, name: str
+    cluster: RunningCluster, name: str
 ) -> None:
-    living.cluster.never_boots.add(name)
-    outs, _ = _failed_upgrade(living, name, **NEW)
-    start = living.cluster.clock.now
-    _, reason = _failed_upgrade(living, name, outs, **NEW)
+    cluster.fake.never_boots.add(name)
+    outs, _ = _failed_upgrade(cluster, name, **NEW)
+    start = cluster.fake.clock.now
+    _, reason = _failed_upgrade(cluster, name, outs, **NEW)
 
     assert f"{name} does not answer and cannot be changed" in reason
     assert "hcloud server reset 11" in reason
-    assert living.cluster.clock.now - start < 120
+    assert cluster.fake.clock.now - start < 120
 
 
 @pytest.mark.parametrize("pending", [None, True])
 @pytest.mark.parametrize("name", ["demo-cp-2", "demo-worker-1"])
 def test_a_node_whose_restart_outlasts_a_killed_run_is_waited_for(
-    living: Living, name: str, pending: bool | None
+    cluster: RunningCluster, name: str, pending: bool | None
 ) -> None:
     # A killed engine left the node cordoned and rebooting. The state shows that only after a
     # refresh.
-    living.cluster.set_unschedulable(name, True)
-    living.cluster.installed[name] = "v1.13.8"
-    living.cluster.boot_seconds = 200
-    living.cluster.reboot(name)
-    outs = _upgrade(living, name, living.props(name, pending=pending), **NEW)
+    cluster.fake.set_unschedulable(name, True)
+    cluster.fake.installed[name] = "v1.13.8"
+    cluster.fake.boot_seconds = 200
+    cluster.fake.reboot(name)
+    outs = _upgrade(cluster, name, cluster.props(name, pending=pending), **NEW)
 
-    assert not [action for action in _actions(living) if action.startswith("upgrade")]
-    assert living.cluster.cordoned() == []
+    assert not [action for action in _actions(cluster) if action.startswith("upgrade")]
+    assert cluster.fake.cordoned() == []
     assert outs["talos_version"] == "v1.13.8"
 
 
 def test_an_upgrade_of_a_node_that_was_already_down_fails_within_two_minutes(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
-    living.cluster.kill("demo-worker-1")
-    _, reason = _failed_upgrade(living, "demo-worker-1", **NEW)
+    cluster.fake.kill("demo-worker-1")
+    _, reason = _failed_upgrade(cluster, "demo-worker-1", **NEW)
 
     assert "demo-worker-1 does not answer" in reason
-    assert living.cluster.clock.now < 120
+    assert cluster.fake.clock.now < 120
 
 
-def test_a_retry_waits_for_the_kubelet_of_a_node_that_a_killed_run_rebooted(living: Living) -> None:
+def test_a_retry_waits_for_the_kubelet_of_a_node_that_a_killed_run_rebooted(
+    cluster: RunningCluster,
+) -> None:
     name = "demo-worker-1"
-    living.cluster.set_unschedulable(name, True)
-    living.cluster.installed[name] = "v1.13.8"
+    cluster.fake.set_unschedulable(name, True)
+    cluster.fake.installed[name] = "v1.13.8"
     # Its kubelet reports ten seconds after the Talos API responds. Until then, the Node still looks
     # Ready.
-    living.cluster.boot_seconds = 0
-    living.cluster.reboot(name)
-    living.cluster.clock.sleep(0)
-    _upgrade(living, name, **NEW)
+    cluster.fake.boot_seconds = 0
+    cluster.fake.reboot(name)
+    cluster.fake.clock.sleep(0)
+    _upgrade(cluster, name, **NEW)
 
-    assert living.cluster.nodes[name]["status"]["nodeInfo"]["bootID"] == "boot-2"
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.nodes[name]["status"]["nodeInfo"]["bootID"] == "boot-2"
+    assert cluster.fake.cordoned() == []
 
 
-def test_a_skipped_failed_node_stays_pending_with_its_old_version(living: Living) -> None:
-    living.cluster.falls_back.add("demo-cp-2")
-    outs, _ = _failed_upgrade(living, "demo-cp-2", **NEW)
+def test_a_skipped_failed_node_stays_pending_with_its_old_version(cluster: RunningCluster) -> None:
+    cluster.fake.falls_back.add("demo-cp-2")
+    outs, _ = _failed_upgrade(cluster, "demo-cp-2", **NEW)
     # The engine updates every failed resource, even a skipped node.
-    outs = _upgrade(living, "demo-cp-2", outs, skip_nodes=["demo-cp-2"], **NEW)
+    outs = _upgrade(cluster, "demo-cp-2", outs, skip_nodes=["demo-cp-2"], **NEW)
 
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
 
@@ -567,52 +581,52 @@ def test_a_skipped_failed_node_stays_pending_with_its_old_version(living: Living
 # A refresh after an interrupted run
 
 
-def _refreshed(living: Living, name: str, **recorded: Any) -> dict[str, Any]:
-    return Owner().read(name, living.props(name, **recorded)).outs or {}
+def _refreshed(cluster: RunningCluster, name: str, **recorded: Any) -> dict[str, Any]:
+    return NodeWithConfig().read(name, cluster.props(name, **recorded)).outs or {}
 
 
-def test_a_refresh_records_the_version_that_a_node_shows(living: Living) -> None:
+def test_a_refresh_records_the_version_that_a_node_shows(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
-    living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Talos (v1.13.8)"
-    outs = _refreshed(living, name)
+    cluster.fake.nodes[name]["status"]["nodeInfo"]["osImage"] = "Talos (v1.13.8)"
+    outs = _refreshed(cluster, name)
 
     assert outs["talos_version"] == "v1.13.8"
     # The setting is reverted before the state shows that the upgrade happened.
-    assert living.preview(Owner(), outs, living.props(name))
-    assert living.said == ["Talos v1.13.8 -> v1.13.9 (drained and rebooted)"]
+    assert cluster.preview(NodeWithConfig(), outs, cluster.props(name))
+    assert cluster.messages == ["Talos v1.13.8 -> v1.13.9 (drained and rebooted)"]
 
 
-def test_a_refresh_finds_a_node_that_is_still_out_of_service(living: Living) -> None:
+def test_a_refresh_finds_a_node_that_is_still_out_of_service(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
-    living.cluster.set_unschedulable(name, True)
+    cluster.fake.set_unschedulable(name, True)
 
-    assert living.preview(Owner(), _refreshed(living, name), living.props(name))
+    assert cluster.preview(NodeWithConfig(), _refreshed(cluster, name), cluster.props(name))
 
 
 @pytest.mark.parametrize("obstacle", ["image", "skipped", "kubeconfig"])
 def test_a_refresh_that_cannot_read_the_version_keeps_the_state(
-    living: Living, obstacle: str
+    cluster: RunningCluster, obstacle: str
 ) -> None:
     name = "demo-worker-1"
-    living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Talos (v1.13.8)"
-    props = living.props(name)
+    cluster.fake.nodes[name]["status"]["nodeInfo"]["osImage"] = "Talos (v1.13.8)"
+    props = cluster.props(name)
     match obstacle:
         case "image":
-            living.cluster.nodes[name]["status"]["nodeInfo"]["osImage"] = "Some Linux 1.13.8"
+            cluster.fake.nodes[name]["status"]["nodeInfo"]["osImage"] = "Some Linux 1.13.8"
         case "skipped":
             props["skip_nodes"] = [name]
         case "kubeconfig":
             del props["kubeconfig"]
 
-    assert Owner().read(name, props).outs == props
+    assert NodeWithConfig().read(name, props).outs == props
 
 
-def test_a_waiting_worker_does_not_hold_the_cordon_lock(living: Living) -> None:
+def test_a_waiting_worker_does_not_hold_the_cordon_lock(cluster: RunningCluster) -> None:
     """
     After an interrupted run, two workers block each other. Whichever checks first, the other must
     proceed.
     """
-    fake = living.cluster
+    fake = cluster.fake
     for index in (1, 2, 3):
         taint = {"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}
         fake.nodes[f"demo-cp-{index}"]["spec"]["taints"] = [taint]
@@ -629,8 +643,8 @@ def test_a_waiting_worker_does_not_hold_the_cordon_lock(living: Living) -> None:
 
     # As long as its drain, its installation and its restart may take.
     fake.clock.after(1800, another_turn)
-    before = living.props("demo-worker-1") | {"max_unavailable": 3.0}
-    recorded = _upgrade(living, "demo-worker-1", before, **NEW, max_unavailable=3.0)
+    before = cluster.props("demo-worker-1") | {"max_unavailable": 3.0}
+    recorded = _upgrade(cluster, "demo-worker-1", before, **NEW, max_unavailable=3.0)
 
     assert lock_was_free == [True]
     assert recorded["talos_version"] == "v1.13.8"
@@ -645,43 +659,43 @@ def test_a_waiting_worker_does_not_hold_the_cordon_lock(living: Living) -> None:
     ],
 )
 def test_a_type_change_does_not_revert_a_manual_talos_upgrade(
-    living: Living, running: str, is_chosen: bool, refusal: str
+    cluster: RunningCluster, running: str, is_chosen: bool, refusal: str
 ) -> None:
     """Without a refresh, the preview has compared with the recorded version."""
     name = "demo-worker-1"
     wanted = {"server_type": "cpx31", "is_chosen": is_chosen}
-    living.cluster.versions[name] = running
+    cluster.fake.versions[name] = running
 
-    outs = _upgrade(living, name, **wanted)
+    outs = _upgrade(cluster, name, **wanted)
 
-    assert living.cluster.versions[name] == running
-    assert f"{name} runs Talos {running}, not v1.13.9" in living.said[-1]
+    assert cluster.fake.versions[name] == running
+    assert f"{name} runs Talos {running}, not v1.13.9" in cluster.messages[-1]
     # The next preview knows it.
     with pytest.raises(OxideError, match=refusal):
-        Owner().diff(name, outs, living.props(name, **wanted))
+        NodeWithConfig().diff(name, outs, cluster.props(name, **wanted))
 
 
 def test_a_pending_nodes_upgrade_path_is_checked_from_its_running_version(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     name = "demo-worker-1"
-    living.cluster.versions[name] = "v1.14.8"
-    olds = living.props(name, pending=True)
+    cluster.fake.versions[name] = "v1.14.8"
+    olds = cluster.props(name, pending=True)
 
-    _, reason = _failed_upgrade(living, name, olds, talos_version="v1.12.9")
+    _, reason = _failed_upgrade(cluster, name, olds, talos_version="v1.12.9")
 
     assert "Talos v1.14.8 cannot go directly to v1.12.9" in reason
-    assert _actions(living) == []
+    assert _actions(cluster) == []
 
 
-def test_the_rollback_error_names_the_schematic_that_did_not_boot(living: Living) -> None:
-    _, reason = _failed_upgrade(living, "demo-worker-1", schematic_id="0123456789")
+def test_the_rollback_error_names_the_schematic_that_did_not_boot(cluster: RunningCluster) -> None:
+    _, reason = _failed_upgrade(cluster, "demo-worker-1", schematic_id="0123456789")
 
     assert "did not boot Talos v1.13.9 with schematic 01234567... and has rolled back" in reason
 
 
-def test_one_failed_request_does_not_prove_that_the_api_is_down(living: Living) -> None:
-    fake = living.cluster
+def test_one_failed_request_does_not_prove_that_the_api_is_down(cluster: RunningCluster) -> None:
+    fake = cluster.fake
     fake.api_down = True
     assert is_api_down(fake, "demo-cp-1")
 

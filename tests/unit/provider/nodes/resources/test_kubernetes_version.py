@@ -11,25 +11,25 @@ from oxide_components.provider.nodes.resources import kubernetes_version
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.mixed_cluster import use_mixed_nodes
-from tests.support.running_cluster import Living
+from tests.support.running_cluster import RunningCluster
 
 
 def test_a_paused_upgrade_can_be_reverted_but_cannot_skip_a_minor_version(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     """
     The engine passes the last run's inputs to the check, and the cluster's outputs to the diff.
     """
-    running = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    running = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     paused = {**running, "version": "1.36.0", "held": "rollout.pause"}
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
     this_run().has_program = True
 
-    assert not living.preview(provider, running, paused)
+    assert not cluster.preview(provider, running, paused)
     assert not provider.check(paused, running).failures
-    assert not living.preview(provider, running, running)
+    assert not cluster.preview(provider, running, running)
     with pytest.raises(OxideError, match=r"1\.35\.4 cannot go directly to 1\.37\.0, only one"):
-        living.preview(provider, running, {**paused, "version": "1.37.0"})
+        cluster.preview(provider, running, {**paused, "version": "1.37.0"})
 
 
 @pytest.mark.parametrize(
@@ -43,14 +43,14 @@ def test_a_paused_upgrade_can_be_reverted_but_cannot_skip_a_minor_version(
     ],
 )
 def test_an_upgrade_can_be_reverted_until_the_last_component_is_upgraded(
-    living: Living, monkeypatch: pytest.MonkeyPatch, scheduler: str, outcome: str
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch, scheduler: str, outcome: str
 ) -> None:
-    fake: Any = living.cluster
+    fake: Any = cluster.fake
 
     def talosctl(_talosconfig: str) -> None:
         raise OxideError("talosctl's turn")
 
-    nodes = living.cluster.items("/api/v1/nodes")
+    nodes = cluster.fake.items("/api/v1/nodes")
     pods = [
         {"metadata": {"name": name}, "spec": {"containers": [{"image": f"k8s/{name}:{tag}"}]}}
         for name, tag in (("kube-apiserver", "v1.36.0"), ("kube-scheduler", scheduler))
@@ -59,7 +59,7 @@ def test_an_upgrade_can_be_reverted_until_the_last_component_is_upgraded(
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
     monkeypatch.setattr(kubernetes_version, "has_attempt", lambda _: True)
-    props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    props = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
 
     with pytest.raises(OxideError, match=outcome):
         DictLifeCycle(KubernetesVersionLifeCycle()).update(
@@ -76,11 +76,11 @@ def _pod(name: str, node: str, tag: str) -> dict[str, Any]:
 
 @pytest.mark.parametrize(("tag", "pending"), [("v1.35.4", None), ("v1.35.3", True)])
 def test_a_refresh_checks_the_versions_of_talos_static_pods_only(
-    living: Living, monkeypatch: pytest.MonkeyPatch, tag: str, pending: bool | None
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch, tag: str, pending: bool | None
 ) -> None:
     """The Kubernetes documentation labels a second scheduler like the first."""
-    fake: Any = living.cluster
-    nodes = living.cluster.items("/api/v1/nodes")
+    fake: Any = cluster.fake
+    nodes = cluster.fake.items("/api/v1/nodes")
     for node in nodes:
         node["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.4"
     pods = [
@@ -90,7 +90,7 @@ def test_a_refresh_checks_the_versions_of_talos_static_pods_only(
     ]
     monkeypatch.setattr(fake, "items", lambda path: pods if "/pods" in path else nodes)
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    props = living.props("demo-cp-1", version="1.35.4")
+    props = cluster.props("demo-cp-1", version="1.35.4")
 
     assert (
         DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs.get("pending")
@@ -99,12 +99,12 @@ def test_a_refresh_checks_the_versions_of_talos_static_pods_only(
 
 
 def test_a_skipped_not_ready_node_fails_the_upgrade_before_talosctl_runs(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake: Any = living.cluster
+    fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    living.cluster.kill("demo-worker-2")
-    props = living.props(
+    cluster.fake.kill("demo-worker-2")
+    props = cluster.props(
         "demo-cp-1",
         version="1.36.0",
         cilium_version="1.19.6",
@@ -118,17 +118,17 @@ def test_a_skipped_not_ready_node_fails_the_upgrade_before_talosctl_runs(
             "demo", {**props, "version": "1.35.4"}, props
         )
 
-    assert living.cluster.calls == []
+    assert cluster.fake.calls == []
 
 
 def test_an_unhealthy_control_plane_blocks_the_upgrade_even_if_skipped(
-    living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """talosctl upgrades all control planes, and the upgrade cannot be reverted."""
-    fake = use_mixed_nodes(living)
+    fake = use_mixed_nodes(cluster)
     fake.unhealthy_members = {"demo-cp-3"}
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    props = living.props(
+    props = cluster.props(
         "demo-cp-1",
         version="1.36.0",
         cilium_version="1.19.6",
@@ -140,17 +140,17 @@ def test_an_unhealthy_control_plane_blocks_the_upgrade_even_if_skipped(
         DictLifeCycle(KubernetesVersionLifeCycle()).update(
             "demo", {**props, "version": "1.35.4"}, props
         )
-    assert fake.done == []
+    assert fake.actions == []
 
 
 def test_an_upgrade_neither_prunes_nor_prints_manifests(
-    living: Living, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    fake = use_mixed_nodes(living)
+    fake = use_mixed_nodes(cluster)
     progress_lines = ['updating "kube-apiserver" to version "1.36.0"', "updating manifests"]
     fake.upgrade_output = [*progress_lines, "< created Secret/shop/orders", "+  key: planted-value"]
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    props = living.props(
+    props = cluster.props(
         "demo-cp-1",
         version="1.36.0",
         cilium_version="1.19.6",
@@ -161,18 +161,18 @@ def test_an_upgrade_neither_prunes_nor_prints_manifests(
         "demo", {**props, "version": "1.35.4"}, props
     )
 
-    assert "upgrade Kubernetes to 1.36.0" in fake.done
+    assert "upgrade Kubernetes to 1.36.0" in fake.actions
     assert not fake.has_pruned
-    assert living.progress[-2:] == progress_lines
+    assert cluster.progress[-2:] == progress_lines
 
 
 def test_an_outdated_talosctl_fails_the_upgrade_before_any_change(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake = use_mixed_nodes(living)
+    fake = use_mixed_nodes(cluster)
     fake.client = "v1.13.13"
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    props = living.props(
+    props = cluster.props(
         "demo-cp-1", version="1.36.0", cilium_version="1.19.6", talos_version="v1.14.8"
     )
 
@@ -180,19 +180,22 @@ def test_an_outdated_talosctl_fails_the_upgrade_before_any_change(
         DictLifeCycle(KubernetesVersionLifeCycle()).update(
             "demo", {**props, "version": "1.35.4"}, props
         )
-    assert fake.done == []
+    assert fake.actions == []
 
 
 @pytest.mark.parametrize(("skipped", "pending"), [([], True), (["demo-worker-2"], None)])
 def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
-    living: Living, monkeypatch: pytest.MonkeyPatch, skipped: list[str], pending: bool | None
+    cluster: RunningCluster,
+    monkeypatch: pytest.MonkeyPatch,
+    skipped: list[str],
+    pending: bool | None,
 ) -> None:
-    fake: Any = living.cluster
+    fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(
         kubernetes_version, "_not_at_version", lambda _api, _version, _nodes: ["demo-worker-2"]
     )
-    props = living.props("demo-cp-1", version="1.35.4", skip_nodes=skipped)
+    props = cluster.props("demo-cp-1", version="1.35.4", skip_nodes=skipped)
 
     outs = DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs
 
@@ -200,12 +203,12 @@ def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
 
 
 @pytest.mark.parametrize("is_chosen", [True, False])
-def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypatch, is_chosen):
-    nodes = living.cluster.items("/api/v1/nodes")
+def test_after_an_upgrade_by_hand_the_preview_names_the_setting(cluster, monkeypatch, is_chosen):
+    nodes = cluster.fake.items("/api/v1/nodes")
     pods = [_pod("kube-apiserver", "demo-cp-1", "v1.36.2")]
-    monkeypatch.setattr(living.cluster, "items", lambda path: pods if "/pods" in path else nodes)
-    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: living.cluster)
-    props = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    monkeypatch.setattr(cluster.fake, "items", lambda path: pods if "/pods" in path else nodes)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster.fake)
+    props = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
     refreshed = provider.read("demo", props).outs
@@ -213,23 +216,23 @@ def test_after_an_upgrade_by_hand_the_preview_names_the_setting(living, monkeypa
 
     this_run().has_program = True
     with pytest.raises(OxideError, match=r"`pulumi config set kubernetesVersion 1\.36\.2`"):
-        living.preview(provider, refreshed, {**props, "is_chosen": is_chosen})
-    assert living.preview(provider, refreshed, {**props, "version": "1.36.2"})
+        cluster.preview(provider, refreshed, {**props, "is_chosen": is_chosen})
+    assert cluster.preview(provider, refreshed, {**props, "version": "1.36.2"})
 
 
-def test_a_refresh_of_an_unreachable_cluster_changes_nothing(living: Living) -> None:
-    props = living.props("demo-cp-1", version="1.35.4", kubeconfig="no kubeconfig")
+def test_a_refresh_of_an_unreachable_cluster_changes_nothing(cluster: RunningCluster) -> None:
+    props = cluster.props("demo-cp-1", version="1.35.4", kubeconfig="no kubeconfig")
 
     assert DictLifeCycle(KubernetesVersionLifeCycle()).read("demo", props).outs == props
 
 
 def test_without_an_etcd_snapshot_nothing_is_upgraded(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fake: Any = living.cluster
+    fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: fake)
-    props = living.props(
+    props = cluster.props(
         "demo-cp-1",
         version="1.36.0",
         cilium_version="1.19.6",
@@ -241,14 +244,14 @@ def test_without_an_etcd_snapshot_nothing_is_upgraded(
             "demo", {**props, "version": "1.35.4"}, props
         )
 
-    assert not [call for call in living.cluster.calls if call.startswith("upgrade")]
+    assert not [call for call in cluster.fake.calls if call.startswith("upgrade")]
 
 
 def test_a_partial_upgrade_stays_pending_and_can_be_reverted(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])
-    before = living.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
+    before = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
     recorded = provider.update("demo", before, {**before, "version": "1.36.0"}).outs
@@ -258,13 +261,13 @@ def test_a_partial_upgrade_stays_pending_and_can_be_reverted(
 
 
 def test_an_outdated_node_causes_a_diff_once_it_is_no_longer_skipped(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = "demo-worker-2"
-    fake: Any = living.cluster
+    fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(kubernetes_version, "_not_at_version", lambda *_: [name])
-    skipping = living.props(
+    skipping = cluster.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]
     )
     provider = DictLifeCycle(KubernetesVersionLifeCycle())

@@ -14,8 +14,8 @@ from tests.support.running_cluster import (
     LABELS,
     NEEDS_REBOOT,
     SECRETS,
-    Living,
-    Owner,
+    NodeWithConfig,
+    RunningCluster,
     config,
     config_of,
     update,
@@ -32,21 +32,25 @@ def test_a_node_without_a_generated_machine_config_is_rejected() -> None:
 # The preview
 
 
-def test_the_preview_names_the_keys_of_a_change_that_needs_no_reboot(living: Living) -> None:
+def test_the_preview_names_the_keys_of_a_change_that_needs_no_reboot(
+    cluster: RunningCluster,
+) -> None:
     name = "demo-worker-1"
-    news = living.props(name, **config(name, **LABELS))
+    news = cluster.props(name, **config(name, **LABELS))
 
-    assert living.preview(Owner(), living.props(name), news)
-    assert living.said == ["machine.nodeLabels.tier (no reboot)"]
-    assert living.cluster.calls == []
+    assert cluster.preview(NodeWithConfig(), cluster.props(name), news)
+    assert cluster.messages == ["machine.nodeLabels.tier (no reboot)"]
+    assert cluster.fake.calls == []
 
 
-def test_the_preview_lists_the_key_that_needs_a_reboot_first(living: Living) -> None:
+def test_the_preview_lists_the_key_that_needs_a_reboot_first(cluster: RunningCluster) -> None:
     name = "demo-cp-1"
-    news = living.props(name, **config(name, **LABELS, **NEEDS_REBOOT))
+    news = cluster.props(name, **config(name, **LABELS, **NEEDS_REBOOT))
 
-    assert living.preview(Owner(), living.props(name), news)
-    assert living.said == ["machine.udev.rules and machine.nodeLabels.tier (drained and rebooted)"]
+    assert cluster.preview(NodeWithConfig(), cluster.props(name), news)
+    assert cluster.messages == [
+        "machine.udev.rules and machine.nodeLabels.tier (drained and rebooted)"
+    ]
 
 
 def _with_installer(name: str, **machine: Any) -> dict[str, str]:
@@ -55,41 +59,41 @@ def _with_installer(name: str, **machine: Any) -> dict[str, str]:
     )
 
 
-def test_a_new_installer_image_is_applied_without_checking_peers(living: Living) -> None:
+def test_a_new_installer_image_is_applied_without_checking_peers(cluster: RunningCluster) -> None:
     """Each Talos upgrade changes it, and no running service reads it."""
     for name in ("demo-cp-1", "demo-worker-1"):
-        news = living.props(name, **_with_installer(name))
-        assert living.preview(Owner(), living.props(name), news)
-        outs = update(living, name, **_with_installer(name))
+        news = cluster.props(name, **_with_installer(name))
+        assert cluster.preview(NodeWithConfig(), cluster.props(name), news)
+        outs = update(cluster, name, **_with_installer(name))
         assert outs["pending"] is False
-        assert "v1.14.8" in living.cluster.configs[name]
+        assert "v1.14.8" in cluster.fake.configs[name]
 
-    assert living.said == []
-    assert living.cluster.done == [
+    assert cluster.messages == []
+    assert cluster.fake.actions == [
         f"apply {name} no-reboot" for name in ("demo-cp-1", "demo-worker-1")
     ]
-    words = {call.rpartition(" ")[0] for call in living.cluster.calls}
+    words = {call.rpartition(" ")[0] for call in cluster.fake.calls}
     assert words == {
         *("read /proc/sys/kernel/random/boot_id", "get machineconfig v1alpha1 -o yaml", "version"),
         *("apply-config", "etcd status"),
     }
-    assert "etcd status demo-cp-2" not in living.cluster.calls
+    assert "etcd status demo-cp-2" not in cluster.fake.calls
     # One look before each node's change, and one after it.
-    assert living.cluster.node_list_count == 4
+    assert cluster.fake.node_list_count == 4
 
 
 @pytest.mark.parametrize(
     ("recorded", "machine"), [({"pending": True}, {}), ({}, LABELS)], ids=["unfinished", "more"]
 )
 def test_a_new_installer_image_with_other_changes_checks_peers(
-    living: Living, recorded: dict[str, Any], machine: dict[str, Any]
+    cluster: RunningCluster, recorded: dict[str, Any], machine: dict[str, Any]
 ) -> None:
     name = "demo-cp-1"
-    olds = living.props(name, **recorded)
-    news = living.props(name, **_with_installer(name, **machine))
-    Owner().update(name, olds, news)
+    olds = cluster.props(name, **recorded)
+    news = cluster.props(name, **_with_installer(name, **machine))
+    NodeWithConfig().update(name, olds, news)
 
-    assert "etcd status demo-cp-2" in living.cluster.calls
+    assert "etcd status demo-cp-2" in cluster.fake.calls
 
 
 def _with_etcd(name: str) -> dict[str, str]:
@@ -98,24 +102,26 @@ def _with_etcd(name: str) -> dict[str, str]:
     return {"machine_configuration": yaml.safe_dump_all([main, hostname])}
 
 
-def test_the_preview_notes_that_talos_does_not_update_inline_manifests(living: Living) -> None:
+def test_the_preview_notes_that_talos_does_not_update_inline_manifests(
+    cluster: RunningCluster,
+) -> None:
     name = "demo-cp-1"
     main, hostname = yaml.safe_load_all(config_of(name))
     main["cluster"]["inlineManifests"] = [{"name": "a", "contents": "kind: Namespace"}]
-    news = living.props(name, machine_configuration=yaml.safe_dump_all([main, hostname]))
+    news = cluster.props(name, machine_configuration=yaml.safe_dump_all([main, hostname]))
 
-    assert living.preview(Owner(), living.props(name), news)
-    assert "Update those with `kubectl apply`" in living.said[0]
+    assert cluster.preview(NodeWithConfig(), cluster.props(name), news)
+    assert "Update those with `kubectl apply`" in cluster.messages[0]
 
 
 def test_the_preview_of_etcd_settings_shows_a_reboot_only_for_control_planes(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     for name in ("demo-cp-1", "demo-worker-1"):
-        news = living.props(name, **_with_etcd(name))
-        assert living.preview(Owner(), living.props(name), news)
+        news = cluster.props(name, **_with_etcd(name))
+        assert cluster.preview(NodeWithConfig(), cluster.props(name), news)
 
-    on_control_plane, on_worker = living.said
+    on_control_plane, on_worker = cluster.messages
     assert on_control_plane.endswith("(drained and rebooted)")
     assert on_worker.endswith("(no reboot)")
 
@@ -131,45 +137,45 @@ def test_the_preview_of_etcd_settings_shows_a_reboot_only_for_control_planes(
     ],
 )
 def test_inputs_that_do_not_affect_the_machine_config_cause_no_diff(
-    living: Living, changes: dict[str, Any]
+    cluster: RunningCluster, changes: dict[str, Any]
 ) -> None:
-    olds = living.props("demo-worker-1")
+    olds = cluster.props("demo-worker-1")
 
-    assert not living.preview(Owner(), olds, {**olds, **changes})
-    assert living.said == []
+    assert not cluster.preview(NodeWithConfig(), olds, {**olds, **changes})
+    assert cluster.messages == []
 
 
 @pytest.mark.parametrize("changes", [{"pending": True}, {"server_id": "10"}])
 def test_an_unfinished_change_and_a_new_server_are_changes(
-    living: Living, changes: dict[str, Any]
+    cluster: RunningCluster, changes: dict[str, Any]
 ) -> None:
-    news = living.props("demo-worker-1")
+    news = cluster.props("demo-worker-1")
 
-    assert living.preview(Owner(), {**news, **changes}, news)
+    assert cluster.preview(NodeWithConfig(), {**news, **changes}, news)
 
 
-def test_no_log_message_or_error_contains_a_secret(living: Living) -> None:
+def test_no_log_message_or_error_contains_a_secret(cluster: RunningCluster) -> None:
     for name, machine in (
         ("demo-worker-1", {**LABELS, **NEEDS_REBOOT}),
         ("demo-worker-2", {"nodeLabels": {"a": "refused-by-talos planted-value"}}),
         ("demo-worker-3", {"unknown-key": "planted-value"}),
     ):
         changed = config(name, **machine)
-        living.preview(Owner(), living.props(name), living.props(name, **changed))
+        cluster.preview(NodeWithConfig(), cluster.props(name), cluster.props(name, **changed))
         try:
-            update(living, name, **changed)
+            update(cluster, name, **changed)
         except OxideError as error:
-            living.said.append(str(error))
+            cluster.messages.append(str(error))
 
-    texts = "\n".join(living.texts())
+    texts = "\n".join(cluster.texts())
     assert "a label is refused" in texts
     assert "unknown keys found" in texts
     assert not [secret for secret in SECRETS if secret in texts]
 
 
-def test_disk_encryption_cannot_be_toggled_on_an_existing_server(living: Living) -> None:
+def test_disk_encryption_cannot_be_toggled_on_an_existing_server(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
-    olds = living.props(name)
+    olds = cluster.props(name)
     encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
     # tests/model covers the VolumeConfig form, which is deferred until the node is replaced.
     encrypted = config_of(name, systemDiskEncryption={"state": encryption})
@@ -178,10 +184,10 @@ def test_disk_encryption_cannot_be_toggled_on_an_existing_server(living: Living)
     assert (
         "demo-worker-1: Talos encrypts only empty disks, so the encryption of STATE cannot change "
         "while the server exists"
-    ) in _refusal(living, olds, news)
-    assert _refusal(living, news, olds)
-    assert not _refusal(living, olds, {**news, "server_id": "10"})
-    assert not _refusal(living, {}, news)
+    ) in _refusal(cluster, olds, news)
+    assert _refusal(cluster, news, olds)
+    assert not _refusal(cluster, olds, {**news, "server_id": "10"})
+    assert not _refusal(cluster, {}, news)
 
 
 _NODE_ID = {"slot": 0, "nodeID": {}}
@@ -203,7 +209,11 @@ _KMS = {"slot": 1, "kms": {"endpoint": "https://a.example"}}
     ],
 )
 def test_a_change_must_keep_one_of_a_disks_encryption_keys(
-    living: Living, before: list[Any], after: list[Any], is_refused: bool, is_document: bool
+    cluster: RunningCluster,
+    before: list[Any],
+    after: list[Any],
+    is_refused: bool,
+    is_document: bool,
 ) -> None:
     name = "demo-worker-1"
 
@@ -213,21 +223,21 @@ def test_a_change_must_keep_one_of_a_disks_encryption_keys(
         if is_document:
             volume = {"kind": "VolumeConfig", "name": "STATE", "encryption": encryption}
             config = f"{config_of(name)}---\n{go_yaml.dump(volume)}"
-        return {**living.props(name), "machine_configuration": config}
+        return {**cluster.props(name), "machine_configuration": config}
 
-    refusal = _refusal(living, props(before), props(after))
+    refusal = _refusal(cluster, props(before), props(after))
 
     assert ("STATE would keep none of its encryption keys" in refusal) == is_refused, refusal
     assert bool(refusal) == is_refused
     assert "planted" not in refusal
 
 
-def _refusal(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
-    if failures := Owner().check(olds, news).failures:
+def _refusal(cluster: RunningCluster, olds: dict[str, Any], news: dict[str, Any]) -> str:
+    if failures := NodeWithConfig().check(olds, news).failures:
         return "\n".join(failure.reason for failure in failures)
     try:
         if olds:
-            living.preview(Owner(), olds, news)
+            cluster.preview(NodeWithConfig(), olds, news)
     except OxideError as error:
         return str(error)
     return ""
@@ -236,56 +246,58 @@ def _refusal(living: Living, olds: dict[str, Any], news: dict[str, Any]) -> str:
 ROLE = "node-role.kubernetes.io/db"
 
 
-def test_a_reserved_node_label_is_rejected_for_workers(living: Living) -> None:
+def test_a_reserved_node_label_is_rejected_for_workers(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
-    olds = living.props(name)
-    news = living.props(name, **config(name, nodeLabels={ROLE: "hush"}))
+    olds = cluster.props(name)
+    news = cluster.props(name, **config(name, nodeLabels={ROLE: "hush"}))
 
-    refusal = _refusal(living, olds, news)
+    refusal = _refusal(cluster, olds, news)
     assert refusal.startswith(f"demo-worker-1: machine.nodeLabels[{ROLE}] is reserved")
     assert "hush" not in refusal
     # Control planes write their labels as an administrator.
     cp = "demo-cp-1"
     assert not _refusal(
-        living, living.props(cp), living.props(cp, **config(cp, nodeLabels={ROLE: ""}))
+        cluster, cluster.props(cp), cluster.props(cp, **config(cp, nodeLabels={ROLE: ""}))
     )
 
 
-def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_rejected(living: Living) -> None:
+def test_a_label_that_a_pool_has_since_an_earlier_release_is_not_rejected(
+    cluster: RunningCluster,
+) -> None:
     name = "demo-worker-1"
     bad = config(name, nodeLabels={ROLE: ""})
     worse = config(name, nodeLabels={ROLE: "", "a": "b"})
-    assert not _refusal(living, living.props(name, **bad), living.props(name, **worse))
+    assert not _refusal(cluster, cluster.props(name, **bad), cluster.props(name, **worse))
 
-    new_worker = living.props(name, node_name="demo-worker-4", **bad)
-    assert _refusal(living, {}, new_worker)
+    new_worker = cluster.props(name, node_name="demo-worker-4", **bad)
+    assert _refusal(cluster, {}, new_worker)
     for worker in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
-        living.cluster.configs[worker] = config(worker, nodeLabels={ROLE: ""})[
+        cluster.fake.configs[worker] = config(worker, nodeLabels={ROLE: ""})[
             "machine_configuration"
         ]
-    assert not _refusal(living, {}, new_worker)
+    assert not _refusal(cluster, {}, new_worker)
     for worker in ("demo-worker-1", "demo-worker-2", "demo-worker-3"):
-        living.cluster.nodes[worker]["metadata"]["name"] = worker.replace("worker", "worker-g2")
-    assert not _refusal(living, {}, new_worker)
-    assert _refusal(living, {}, {**new_worker, "pool": "db", "node_name": "demo-db-1"})
+        cluster.fake.nodes[worker]["metadata"]["name"] = worker.replace("worker", "worker-g2")
+    assert not _refusal(cluster, {}, new_worker)
+    assert _refusal(cluster, {}, {**new_worker, "pool": "db", "node_name": "demo-db-1"})
     # If the API is unreachable, nothing is rejected.
-    living.cluster.api_down = True
-    assert not _refusal(living, {}, {**new_worker, "pool": "db", "node_name": "demo-db-1"})
+    cluster.fake.api_down = True
+    assert not _refusal(cluster, {}, {**new_worker, "pool": "db", "node_name": "demo-db-1"})
 
 
-def test_a_repeated_exemption_is_rejected_unless_the_node_has_it(living: Living) -> None:
+def test_a_repeated_exemption_is_rejected_unless_the_node_has_it(cluster: RunningCluster) -> None:
     def exempting(*namespaces: str) -> dict[str, Any]:
         exemptions = {"exemptions": {"namespaces": list(namespaces)}}
         server = {"admissionControl": [{"name": "PodSecurity", "configuration": exemptions}]}
         config = yaml.safe_dump({"cluster": {"apiServer": server}})
-        return living.props("demo-cp-1", machine_configuration=config, talosconfig="")
+        return cluster.props("demo-cp-1", machine_configuration=config, talosconfig="")
 
     default = exempting("kube-system")
     twice = exempting("kube-system", "kube-system")
 
-    assert "is exempt from Pod Security already" in _refusal(living, default, twice)
-    assert not _refusal(living, default, exempting("kube-system", "rook"))
-    assert not _refusal(living, twice, exempting("kube-system", "kube-system", "rook"))
+    assert "is exempt from Pod Security already" in _refusal(cluster, default, twice)
+    assert not _refusal(cluster, default, exempting("kube-system", "rook"))
+    assert not _refusal(cluster, twice, exempting("kube-system", "kube-system", "rook"))
 
 
 def _volume(kind: str = "VolumeConfig", name: str = "EPHEMERAL", **keys: Any) -> dict[str, Any]:
@@ -359,121 +371,123 @@ SYSTEM_DISK = {"diskSelector": {"match": "system_disk"}}
     ],
 )
 def test_volume_changes_that_talos_would_ignore_are_rejected(
-    living: Living, before: list[Any], after: list[Any], reason: str
+    cluster: RunningCluster, before: list[Any], after: list[Any], reason: str
 ) -> None:
     name = "demo-worker-1"
     olds, news = (
-        living.props(
+        cluster.props(
             name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump_all(more)
         )
         for more in (before, after)
     )
 
-    refusal = _refusal(living, olds, news)
+    refusal = _refusal(cluster, olds, news)
     assert reason in refusal
     assert bool(refusal) == bool(reason)
     assert ("increase the pool's generation" in refusal) == bool(reason)
     # New servers have nothing on their disks.
-    assert not _refusal(living, olds, {**news, "server_id": "10"})
+    assert not _refusal(cluster, olds, {**news, "server_id": "10"})
 
 
-def test_other_hetzner_volumes_are_selected_without_a_reboot(living: Living) -> None:
+def test_other_hetzner_volumes_are_selected_without_a_reboot(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
     first, second = (
-        living.props(
+        cluster.props(
             name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump(_on_hetzner(id_))
         )
         for id_ in (1, 2)
     )
 
-    assert living.preview(Owner(), first, second)
-    assert living.said == ["UserVolumeConfig/data.provisioning.diskSelector.match (no reboot)"]
+    assert cluster.preview(NodeWithConfig(), first, second)
+    assert cluster.messages == ["UserVolumeConfig/data.provisioning.diskSelector.match (no reboot)"]
 
 
-def test_the_preview_of_a_larger_volume_shows_a_reboot(living: Living) -> None:
+def test_the_preview_of_a_larger_volume_shows_a_reboot(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
     smaller, larger = (
-        living.props(
+        cluster.props(
             name, machine_configuration=config_of(name) + "---\n" + yaml.safe_dump(_sized(size))
         )
         for size in ("50GiB", "60GiB")
     )
 
-    assert living.preview(Owner(), smaller, larger)
-    assert living.said == ["VolumeConfig/EPHEMERAL.provisioning.maxSize (drained and rebooted)"]
+    assert cluster.preview(NodeWithConfig(), smaller, larger)
+    assert cluster.messages == [
+        "VolumeConfig/EPHEMERAL.provisioning.maxSize (drained and rebooted)"
+    ]
 
 
 # The change
 
 
-def test_a_node_that_has_its_config_is_not_touched(living: Living) -> None:
-    outs = update(living, "demo-worker-1")
+def test_a_node_that_has_its_config_is_not_touched(cluster: RunningCluster) -> None:
+    outs = update(cluster, "demo-worker-1")
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
     assert outs["pending"] is False
 
 
-def test_a_new_node_is_only_checked(living: Living) -> None:
-    created = Owner().create(living.props("demo-cp-2"))
+def test_a_new_node_is_only_checked(cluster: RunningCluster) -> None:
+    created = NodeWithConfig().create(cluster.props("demo-cp-2"))
 
     assert created.id == "demo-cp-2"
     assert (created.outs or {})["pending"] is False
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
-def test_a_new_node_cordoned_by_a_killed_run_is_uncordoned(living: Living) -> None:
-    living.cluster.nodes["demo-worker-1"]["metadata"]["annotations"][CORDONED] = "true"
-    living.cluster.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
+def test_a_new_node_cordoned_by_a_killed_run_is_uncordoned(cluster: RunningCluster) -> None:
+    cluster.fake.nodes["demo-worker-1"]["metadata"]["annotations"][CORDONED] = "true"
+    cluster.fake.nodes["demo-worker-1"]["spec"]["unschedulable"] = True
 
-    Owner().create(living.props("demo-worker-1"))
+    NodeWithConfig().create(cluster.props("demo-worker-1"))
 
-    assert living.cluster.cordoned() == []
+    assert cluster.fake.cordoned() == []
 
 
-def test_a_change_that_needs_no_reboot_is_applied_without_a_drain(living: Living) -> None:
-    outs = update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
+def test_a_change_that_needs_no_reboot_is_applied_without_a_drain(cluster: RunningCluster) -> None:
+    outs = update(cluster, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
-    assert living.cluster.done == ["apply demo-worker-1 no-reboot"]
-    assert "planted-value" in living.cluster.configs["demo-worker-1"]
+    assert cluster.fake.actions == ["apply demo-worker-1 no-reboot"]
+    assert "planted-value" in cluster.fake.configs["demo-worker-1"]
     assert outs["pending"] is False
-    assert living.recorded == []
+    assert cluster.recorded == []
 
 
 def test_an_unexpected_reboot_fails_the_update_and_appears_in_the_next_preview(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     # Talos 1.14 applies every change immediately. Older versions reject some.
     name = "demo-worker-1"
-    news = living.props(name, **config(name, nodeLabels={"note": "needs-a-reboot"}))
+    news = cluster.props(name, **config(name, nodeLabels={"note": "needs-a-reboot"}))
     with pytest.raises(OxideError, match="needs a drain and a reboot"):
-        Owner().update(name, living.props(name), news)
-    assert living.cluster.done == []
+        NodeWithConfig().update(name, cluster.props(name), news)
+    assert cluster.fake.actions == []
 
-    ((_, failed, _),) = living.recorded
-    assert living.preview(Owner(), failed, news)
-    assert "drained and rebooted" in " ".join(living.said)
-    Owner().update(name, failed, news)
-    assert f"reboot {name}" in living.cluster.done
+    ((_, failed, _),) = cluster.recorded
+    assert cluster.preview(NodeWithConfig(), failed, news)
+    assert "drained and rebooted" in " ".join(cluster.messages)
+    NodeWithConfig().update(name, failed, news)
+    assert f"reboot {name}" in cluster.fake.actions
 
 
-def test_a_change_that_needs_a_reboot_is_staged_on_a_cordoned_node(living: Living) -> None:
+def test_a_change_that_needs_a_reboot_is_staged_on_a_cordoned_node(cluster: RunningCluster) -> None:
     wanted = config("demo-worker-1", **NEEDS_REBOOT)
-    update(living, "demo-worker-1", **wanted)
+    update(cluster, "demo-worker-1", **wanted)
 
-    assert living.cluster.done == [
+    assert cluster.fake.actions == [
         "cordon demo-worker-1",
         "apply demo-worker-1 staged",
         "reboot demo-worker-1",
         "uncordon demo-worker-1",
     ]
-    assert living.cluster.configs["demo-worker-1"] == wanted["machine_configuration"]
+    assert cluster.fake.configs["demo-worker-1"] == wanted["machine_configuration"]
 
 
-def test_etcd_settings_are_staged_and_applied_by_a_reboot(living: Living) -> None:
+def test_etcd_settings_are_staged_and_applied_by_a_reboot(cluster: RunningCluster) -> None:
     # If the config were applied immediately, the next run could not detect the pending reboot.
-    update(living, "demo-cp-1", **_with_etcd("demo-cp-1"))
+    update(cluster, "demo-cp-1", **_with_etcd("demo-cp-1"))
 
-    assert living.cluster.done == [
+    assert cluster.fake.actions == [
         "cordon demo-cp-1",
         "apply demo-cp-1 staged",
         "reboot demo-cp-1",
@@ -482,96 +496,98 @@ def test_etcd_settings_are_staged_and_applied_by_a_reboot(living: Living) -> Non
 
 
 def test_a_rebooted_node_is_uncordoned_only_after_it_reports_the_new_boot_id(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     # Until the kubelet reports, the Node object is as Ready as it was before.
-    status = living.cluster.nodes["demo-worker-1"]["status"]
+    status = cluster.fake.nodes["demo-worker-1"]["status"]
     cordon_calls: list[str] = []
-    set_unschedulable = living.cluster.set_unschedulable
+    set_unschedulable = cluster.fake.set_unschedulable
 
     def record_call(name: str, unschedulable: bool) -> bool:
         cordon_calls.append(f"{unschedulable} {status['nodeInfo']['bootID']}")
         return set_unschedulable(name, unschedulable)
 
-    living.cluster.set_unschedulable = record_call  # type: ignore[method-assign]
-    update(living, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
+    cluster.fake.set_unschedulable = record_call  # type: ignore[method-assign]
+    update(cluster, "demo-worker-1", **config("demo-worker-1", **NEEDS_REBOOT))
 
     assert cordon_calls == ["True boot-1", "False boot-2"]
 
 
-def test_the_running_component_versions_are_kept(living: Living) -> None:
+def test_the_running_component_versions_are_kept(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
-    update(living, name, machine_configuration=config_of(name, kubernetes="v1.36.0", **LABELS))
+    update(cluster, name, machine_configuration=config_of(name, kubernetes="v1.36.0", **LABELS))
 
-    assert "kubelet:v1.35.4" in living.cluster.configs[name]
-    assert "planted-value" in living.cluster.configs[name]
+    assert "kubelet:v1.35.4" in cluster.fake.configs[name]
+    assert "planted-value" in cluster.fake.configs[name]
 
 
-def test_a_control_plane_is_not_touched_while_another_is_down(living: Living) -> None:
-    living.cluster.kill("demo-cp-3")
+def test_a_control_plane_is_not_touched_while_another_is_down(cluster: RunningCluster) -> None:
+    cluster.fake.kill("demo-cp-3")
 
     with pytest.raises(OxideError, match=r"other control planes before demo-cp-1.*demo-cp-3"):
-        update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
+        update(cluster, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
-def test_a_worker_is_not_touched_while_another_of_its_pool_is_down(living: Living) -> None:
-    living.cluster.kill("demo-worker-3")
+def test_a_worker_is_not_touched_while_another_of_its_pool_is_down(cluster: RunningCluster) -> None:
+    cluster.fake.kill("demo-worker-3")
 
     with pytest.raises(OxideError, match=r"demo-worker-3 of pool worker not in service"):
-        update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
+        update(cluster, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
 
 
-def test_a_change_proceeds_once_the_other_worker_is_ready_again(living: Living) -> None:
-    node = living.cluster.nodes["demo-worker-3"]
+def test_a_change_proceeds_once_the_other_worker_is_ready_again(cluster: RunningCluster) -> None:
+    node = cluster.fake.nodes["demo-worker-3"]
     ready = node["status"].pop("conditions")
-    living.cluster.clock.after(30, lambda: node["status"].update(conditions=ready))
+    cluster.fake.clock.after(30, lambda: node["status"].update(conditions=ready))
 
-    update(living, "demo-worker-1", **config("demo-worker-1", **LABELS))
+    update(cluster, "demo-worker-1", **config("demo-worker-1", **LABELS))
 
-    assert living.cluster.done == ["apply demo-worker-1 no-reboot"]
+    assert cluster.fake.actions == ["apply demo-worker-1 no-reboot"]
 
 
 def test_a_config_that_kills_the_kubelet_fails_although_the_node_looks_ready(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
-    living.cluster.before_call["apply-config"] = lambda: living.cluster.dead_kubelets.add(
+    cluster.fake.before_call["apply-config"] = lambda: cluster.fake.dead_kubelets.add(
         "demo-worker-1"
     )
     broken = {"kubelet": {"image": "ghcr.io/siderolabs/kubelet:v1.35.4", "extraArgs": {"no": "1"}}}
 
     with pytest.raises(OxideError, match="its kubelet has not reported since the change"):
-        update(living, "demo-worker-1", **config("demo-worker-1", **broken))
+        update(cluster, "demo-worker-1", **config("demo-worker-1", **broken))
 
-    ((_, outs, _),) = living.recorded
+    ((_, outs, _),) = cluster.recorded
     assert outs["pending"] is True
 
 
 def test_a_control_plane_is_done_when_its_static_pods_run_with_the_new_settings(
-    living: Living,
+    cluster: RunningCluster,
 ) -> None:
     pod = "kube-apiserver-demo-cp-1"
-    living.cluster.outdated_pods[pod] = "6"
-    living.cluster.clock.after(50, living.cluster.outdated_pods.clear)
+    cluster.fake.outdated_pods[pod] = "6"
+    cluster.fake.clock.after(50, cluster.fake.outdated_pods.clear)
 
-    update(living, "demo-cp-1", **config("demo-cp-1", **LABELS))
+    update(cluster, "demo-cp-1", **config("demo-cp-1", **LABELS))
 
-    assert living.cluster.clock.now >= 50
-    assert any("kube-apiserver has not restarted yet" in text for text in living.progress)
+    assert cluster.fake.clock.now >= 50
+    assert any("kube-apiserver has not restarted yet" in text for text in cluster.progress)
 
 
 # Secrets that were changed on a node
 
 
 @pytest.mark.parametrize("name", ["demo-cp-1", "demo-worker-1"])
-def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, name: str) -> None:
-    olds = living.props(name)
-    news = living.props(name, **config(name, **LABELS))
-    living.cluster.configs[name] = config_of(name, token="rotated-value")
-    life_cycle = Owner()
+def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(
+    cluster: RunningCluster, name: str
+) -> None:
+    olds = cluster.props(name)
+    news = cluster.props(name, **config(name, **LABELS))
+    cluster.fake.configs[name] = config_of(name, token="rotated-value")
+    life_cycle = NodeWithConfig()
     reason = f"{name} has different secrets than the stack's state: machine.token\\. "
 
     if "-cp-" in name:
@@ -580,25 +596,25 @@ def test_a_secret_that_was_replaced_on_the_node_is_not_reverted(living: Living, 
     with pytest.raises(OxideError, match=reason) as caught:
         life_cycle.update(name, olds, news)
 
-    assert living.cluster.done == []
+    assert cluster.fake.actions == []
     assert not [secret for secret in (*SECRETS, "rotated-value") if secret in str(caught.value)]
 
 
-def test_an_empty_ca_key_equals_a_missing_one(living: Living) -> None:
+def test_an_empty_ca_key_equals_a_missing_one(cluster: RunningCluster) -> None:
     name = "demo-worker-1"
-    living.cluster.configs[name] = config_of(name, ca={"crt": "a", "key": ""})
-    update(living, name, **config(name, ca={"crt": "a"}, **LABELS))
+    cluster.fake.configs[name] = config_of(name, ca={"crt": "a", "key": ""})
+    update(cluster, name, **config(name, ca={"crt": "a"}, **LABELS))
 
-    assert living.cluster.done == [f"apply {name} no-reboot"]
+    assert cluster.fake.actions == [f"apply {name} no-reboot"]
 
 
-def test_a_preview_queries_unreachable_control_planes_once(living: Living) -> None:
-    living.cluster.alive.clear()
+def test_a_preview_queries_unreachable_control_planes_once(cluster: RunningCluster) -> None:
+    cluster.fake.alive.clear()
     commands: list[str] = []
-    run = living.cluster.run
-    living.cluster.run = lambda *args, **options: commands.append(args[0]) or run(*args, **options)
+    run = cluster.fake.run
+    cluster.fake.run = lambda *args, **options: commands.append(args[0]) or run(*args, **options)
 
     for name in ("demo-cp-1", "demo-cp-2"):
-        news = living.props(name, **config(name, **LABELS))
-        assert living.preview(Owner(), living.props(name), news)
+        news = cluster.props(name, **config(name, **LABELS))
+        assert cluster.preview(NodeWithConfig(), cluster.props(name), news)
     assert commands == ["get"]

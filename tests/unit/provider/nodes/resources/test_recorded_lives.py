@@ -26,12 +26,12 @@ from tests.support.mixed_cluster import MixedCluster, use_mixed_nodes
 from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
 from tests.support.removal_cluster import (
     fake_rebuilds,
-    leaving_cluster,
+    removal_cluster,
     roster_props,
     start_run,
     update_roster,
 )
-from tests.support.running_cluster import LABELS, Living, config, config_of, taints
+from tests.support.running_cluster import LABELS, RunningCluster, config, config_of, taints
 
 WORKER = "demo-worker-1"
 OLD = "v1.13.9"
@@ -39,9 +39,9 @@ NEW = "v1.13.8"
 
 
 @pytest.fixture
-def nodes(living: Living, monkeypatch: pytest.MonkeyPatch) -> MixedCluster:
+def nodes(cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch) -> MixedCluster:
     """A running cluster, and Hetzner with the server of one of its workers."""
-    mixed_nodes = use_mixed_nodes(living)
+    mixed_nodes = use_mixed_nodes(cluster)
     server = FakeServer(mixed_nodes, WORKER)
     monkeypatch.setattr(hetzner_api, "client", lambda *_, **__: server)
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: mixed_nodes)
@@ -58,17 +58,17 @@ def _fails(engine: Engine, wanted: dict[str, Any], reason: str) -> dict[str, Any
 # A node and its system
 
 
-def _node(living: Living, **changes: Any) -> dict[str, Any]:
-    return living.props(WORKER, schematic_id=f"made-for-{WORKER}", **changes)
+def _node(cluster: RunningCluster, **changes: Any) -> dict[str, Any]:
+    return cluster.props(WORKER, schematic_id=f"made-for-{WORKER}", **changes)
 
 
 def test_a_paused_upgrade_survives_another_change_and_runs_when_unpaused(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     """Another change to the node runs in the meantime, and records the running version."""
     engine = Engine(Node)
-    engine.up(_node(living))
-    paused = _node(living, talos_version=NEW, held="rollout.pause", server_type="cpx31")
+    engine.up(_node(cluster))
+    paused = _node(cluster, talos_version=NEW, held="rollout.pause", server_type="cpx31")
 
     assert engine.up(paused)
     assert (engine.outputs["talos_version"], engine.outputs["server_type"]) == (OLD, "cpx31")
@@ -80,28 +80,28 @@ def test_a_paused_upgrade_survives_another_change_and_runs_when_unpaused(
 
 
 def test_an_upgrade_that_fails_twice_records_the_running_version(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     engine = Engine(Node)
-    engine.up(_node(living))
+    engine.up(_node(cluster))
     nodes.images_missing = True
     for _ in range(2):
-        recorded = _fails(engine, _node(living, talos_version=NEW), "not found")
+        recorded = _fails(engine, _node(cluster, talos_version=NEW), "not found")
         assert (recorded["talos_version"], recorded["pending"]) == (OLD, True)
 
     nodes.images_missing = False
-    assert engine.up(_node(living, talos_version=NEW))
+    assert engine.up(_node(cluster, talos_version=NEW))
     assert (engine.outputs["talos_version"], engine.outputs["pending"]) == (NEW, False)
-    assert not engine.up(_node(living, talos_version=NEW))
+    assert not engine.up(_node(cluster, talos_version=NEW))
 
 
 def test_an_upgrade_uploads_a_snapshot_without_recording_the_buckets_secret(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     name = "demo-cp-1"
     system = {"schematic_id": "made-for-demo-cp-1"}
     engine = Engine(Node)
-    engine.up(living.props(name, **system))
+    engine.up(cluster.props(name, **system))
     with object_storage("backups") as storage:
         bucket = {
             "endpoint": storage.endpoint,
@@ -110,26 +110,26 @@ def test_an_upgrade_uploads_a_snapshot_without_recording_the_buckets_secret(
             "prefix": "etcd",
         }
         bucket |= {"access_key": ACCESS_KEY, "secret_key": SECRET_KEY}
-        engine.up(living.props(name, **system, talos_version=NEW, etcd_snapshot_bucket=bucket))
+        engine.up(cluster.props(name, **system, talos_version=NEW, etcd_snapshot_bucket=bucket))
 
     assert len(storage.buckets["backups"]) == 1
     assert SECRET_KEY not in str((engine.inputs, engine.outputs))
 
 
 def test_a_server_type_that_hetzner_rejects_twice_is_not_recorded(
-    living: Living, nodes: MixedCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, nodes: MixedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     server = FakeServer(nodes, WORKER)
     monkeypatch.setattr(hetzner_api, "client", lambda *_, **__: server)
     engine = Engine(Node)
-    engine.up(_node(living))
+    engine.up(_node(cluster))
     server.refusal = refused()
     for _ in range(2):
-        recorded = _fails(engine, _node(living, server_type="cpx31"), "not available")
+        recorded = _fails(engine, _node(cluster, server_type="cpx31"), "not available")
         assert (recorded["server_type"], recorded["pending"]) == ("cpx21", True)
 
     # After the revert, the node is checked once more and is unchanged.
-    assert engine.up(_node(living))
+    assert engine.up(_node(cluster))
     assert (engine.outputs["server_type"], engine.outputs["pending"]) == ("cpx21", False)
     assert server.status == "running"
 
@@ -138,28 +138,28 @@ def test_a_server_type_that_hetzner_rejects_twice_is_not_recorded(
 
 
 def test_a_config_that_fails_twice_stays_pending_until_it_is_reverted(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     engine = Engine(Node)
-    engine.up(living.props(WORKER))
-    changed = living.props(WORKER, **config(WORKER, **LABELS))
+    engine.up(cluster.props(WORKER))
+    changed = cluster.props(WORKER, **config(WORKER, **LABELS))
     nodes.alive.pop(nodes.addresses[WORKER])
     for _ in range(2):
         recorded = _fails(engine, changed, "does not answer")
         assert recorded["pending"] is True
 
     nodes.alive[nodes.addresses[WORKER]] = WORKER
-    assert engine.up(living.props(WORKER))
+    assert engine.up(cluster.props(WORKER))
     assert engine.outputs["pending"] is False
-    assert not engine.up(living.props(WORKER))
+    assert not engine.up(cluster.props(WORKER))
 
 
 def test_a_replaced_worker_loses_its_predecessors_taints_after_two_runs_that_failed(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     old = {"key": "old", "value": "", "effect": "NoSchedule"}
-    before = living.props(WORKER, server_id="10", **config(WORKER, **taints("old")))
-    after = living.props(WORKER, server_id="11", **config(WORKER, **taints("new")))
+    before = cluster.props(WORKER, server_id="10", **config(WORKER, **taints("old")))
+    after = cluster.props(WORKER, server_id="11", **config(WORKER, **taints("new")))
     engine = Engine(Node)
     engine.recorded(before, {**before, "pending": False})
     # The kubelet of the new server has found the Node object of the earlier one, with its taints.
@@ -178,32 +178,32 @@ def test_a_replaced_worker_loses_its_predecessors_taints_after_two_runs_that_fai
 # The Kubernetes version
 
 
-def _kubernetes(living: Living, version: str) -> dict[str, Any]:
-    return living.props("demo-cp-1", version=version, cilium_version="1.19.6")
+def _kubernetes(cluster: RunningCluster, version: str) -> dict[str, Any]:
+    return cluster.props("demo-cp-1", version=version, cilium_version="1.19.6")
 
 
 def test_an_upgrade_of_kubernetes_that_fails_twice_is_not_recorded_as_reached(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     """With the new minor version in the state, the old one would be rejected as a downgrade."""
     engine = Engine(KubernetesVersion)
-    engine.up(_kubernetes(living, "1.35.4"))
+    engine.up(_kubernetes(cluster, "1.35.4"))
     nodes.stuck = {"demo-cp-1"}
     for _ in range(2):
-        recorded = _fails(engine, _kubernetes(living, "1.36.0"), "demo-cp-1 is stuck")
+        recorded = _fails(engine, _kubernetes(cluster, "1.36.0"), "demo-cp-1 is stuck")
         assert (recorded["version"], recorded["pending"]) == ("1.35.4", True)
 
-    assert engine.up(_kubernetes(living, "1.35.4"))
+    assert engine.up(_kubernetes(cluster, "1.35.4"))
     assert (engine.outputs["version"], engine.outputs["pending"]) == ("1.35.4", False)
-    assert not engine.up(_kubernetes(living, "1.35.4"))
+    assert not engine.up(_kubernetes(cluster, "1.35.4"))
 
 
 def test_an_upgrade_that_also_reaches_a_skipped_node_is_not_pending(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     engine = Engine(KubernetesVersion)
-    engine.up(_kubernetes(living, "1.35.4"))
-    wanted = {**_kubernetes(living, "1.36.0"), "skip_nodes": ["demo-worker-2"]}
+    engine.up(_kubernetes(cluster, "1.35.4"))
+    wanted = {**_kubernetes(cluster, "1.36.0"), "skip_nodes": ["demo-worker-2"]}
 
     assert engine.up(wanted)
     assert engine.outputs["pending"] is False
@@ -211,34 +211,34 @@ def test_an_upgrade_that_also_reaches_a_skipped_node_is_not_pending(
 
 
 def test_an_upgrade_of_kubernetes_resumes_and_is_recorded(
-    living: Living, nodes: MixedCluster
+    cluster: RunningCluster, nodes: MixedCluster
 ) -> None:
     engine = Engine(KubernetesVersion)
-    engine.up(_kubernetes(living, "1.35.4"))
+    engine.up(_kubernetes(cluster, "1.35.4"))
     nodes.stuck = {"demo-worker-2"}
-    _fails(engine, _kubernetes(living, "1.36.0"), "demo-worker-2 is stuck")
+    _fails(engine, _kubernetes(cluster, "1.36.0"), "demo-worker-2 is stuck")
     nodes.stuck = set()
 
-    assert engine.up(_kubernetes(living, "1.36.0"))
+    assert engine.up(_kubernetes(cluster, "1.36.0"))
     assert (engine.outputs["version"], engine.outputs["pending"]) == ("1.36.0", False)
     assert set(nodes.kubernetes.values()) == {"v1.36.0"}
-    assert not engine.up(_kubernetes(living, "1.36.0"))
+    assert not engine.up(_kubernetes(cluster, "1.36.0"))
 
 
 # Nodes of the autoscaler
 
 
 def test_nodes_that_could_not_be_replaced_twice_are_replaced_by_the_next_run(
-    living: Living, monkeypatch: pytest.MonkeyPatch
+    cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pool = Pool(living, monkeypatch)
+    pool = Pool(cluster, monkeypatch)
     engine = Engine(AutoscaledPool)
-    living.cluster.pdb_blocked = {"demo-worker-1"}
+    cluster.fake.pdb_blocked = {"demo-worker-1"}
     for _ in range(2):
         _fails(engine, pool.props(), "demo-worker-1: timed out waiting for the drain")
         assert engine.previewed(pool.props())
-        assert living.cluster.cordoned() == []
-    living.cluster.pdb_blocked = set()
+        assert cluster.fake.cordoned() == []
+    cluster.fake.pdb_blocked = set()
 
     assert engine.up(pool.props())
     assert [server.name for server in pool.servers] == ["demo-worker-3"]
@@ -253,7 +253,7 @@ def removal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[tuple[FakeCluster, list[str]]]:
     """A cluster for node removal, and the credentials that were used to reach it."""
-    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+    cluster = removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
     talosconfigs: list[str] = []
 
     def talosctl(talosconfig: str) -> FakeCluster:
@@ -287,7 +287,7 @@ def test_a_scale_down_that_fails_twice_can_be_reverted(
     start_run(roster_props(3, 3))
     outputs = update_roster(engine.outputs, roster_props(3, 3))
 
-    assert "rebuild demo-worker-3" in cluster.done
+    assert "rebuild demo-worker-3" in cluster.actions
     assert cluster.cordoned() == []
     assert outputs["leaving"] == []
 
@@ -309,7 +309,7 @@ def test_a_pool_is_deleted_with_its_renewed_credentials(
     engine.delete()
 
     assert set(talosconfigs) == {"renewed"}
-    assert "delete demo-worker-1" in cluster.done
+    assert "delete demo-worker-1" in cluster.actions
 
 
 def test_replaced_workers_whose_drain_fails_twice_are_removed_by_the_next_run(
@@ -328,5 +328,5 @@ def test_replaced_workers_whose_drain_fails_twice_are_removed_by_the_next_run(
     cluster.pdb_blocked = set()
 
     assert engine.up({**_pool(), "nodes": [worker]})
-    assert cluster.done[-1] == "delete demo-worker-1"
+    assert cluster.actions[-1] == "delete demo-worker-1"
     assert not engine.up({**_pool(), "nodes": [worker]})

@@ -12,12 +12,12 @@ from oxide_components.provider.nodes.resources.replaced_workers import ReplacedW
 from oxide_components.provider.run_data import deletion_blocks
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fake_cluster import FakeCluster, address_of
-from tests.support.removal_cluster import RemovalCluster, leaving_cluster
+from tests.support.removal_cluster import RemovalCluster, removal_cluster
 
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
-    return leaving_cluster(monkeypatch, tmp_path, control_planes=1, workers=3)
+    return removal_cluster(monkeypatch, tmp_path, control_planes=1, workers=3)
 
 
 def _props(*removed: int) -> dict[str, Any]:
@@ -44,7 +44,7 @@ def test_replaced_workers_are_removed_one_by_one(cluster: FakeCluster) -> None:
     outs = DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2)).outs
 
     assert outs == _props(1, 2)
-    assert cluster.done == [
+    assert cluster.actions == [
         *("reset demo-worker-2 graceful", "delete demo-worker-2"),
         *("reset demo-worker-1 graceful", "delete demo-worker-1"),
     ]
@@ -62,7 +62,7 @@ def test_create_without_old_workers_needs_no_reachable_cluster(
 def test_resumed_create_removes_old_workers(cluster: FakeCluster) -> None:
     DictLifeCycle(ReplacedWorkersLifeCycle()).create(_props(1))
 
-    assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
+    assert cluster.actions == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
 
 
 def test_different_old_workers_cause_a_diff_but_new_credentials_do_not(
@@ -85,7 +85,7 @@ def test_a_blocked_drain_fails_the_update_before_servers_are_deleted(cluster: Fa
     ):
         DictLifeCycle(ReplacedWorkersLifeCycle()).update("demo", _props(), _props(1, 2))
 
-    assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
+    assert cluster.actions == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
 
 
 def test_a_pool_is_not_deleted_while_one_of_its_servers_is_protected(
@@ -99,7 +99,7 @@ def test_a_pool_is_not_deleted_while_one_of_its_servers_is_protected(
         with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
             DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", props)
 
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
 
 
 def test_no_worker_is_drained_if_no_remaining_node_can_attach_its_volume(
@@ -123,7 +123,7 @@ def test_no_worker_is_drained_if_no_remaining_node_can_attach_its_volume(
     with pytest.raises(OxideError, match="PVC data-demo-worker-1 needs"):
         provider.delete("demo", {**_props(), "pool": pool})
 
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
 
 
 def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: RemovalCluster) -> None:
@@ -136,7 +136,7 @@ def test_no_replaced_worker_is_wiped_with_a_local_volume(cluster: RemovalCluster
             change("demo", _props(), _props(1, 2))
     with pytest.raises(OxideError, match=erased):
         provider.delete("demo", {**_props(), "pool": _props(1, 2)["nodes"]})
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
 
 
 def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(

@@ -27,7 +27,7 @@ from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import FakeCluster, address_of
 from tests.support.removal_cluster import (
     RemovalCluster,
-    leaving_cluster,
+    removal_cluster,
     roster_props,
     update_roster,
 )
@@ -50,7 +50,7 @@ def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, warnings: list[str]) -> RemovalCluster:
-    return leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+    return removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
 
 def test_nodes_leave_one_by_one_workers_first_and_the_highest_index_first(
@@ -61,7 +61,7 @@ def test_nodes_leave_one_by_one_workers_first_and_the_highest_index_first(
 
     assert outs == {**roster_props(1, 1), "superseded": []}
     assert removed_names == {"demo-worker-2", "demo-worker-3", "demo-cp-2", "demo-cp-3"}
-    assert cluster.done == [
+    assert cluster.actions == [
         *("reset demo-worker-3 graceful", "delete demo-worker-3"),
         *("reset demo-worker-2 graceful", "delete demo-worker-2"),
         *("leave demo-cp-3", "reset demo-cp-3 hard", "delete demo-cp-3"),
@@ -76,7 +76,7 @@ def test_a_larger_cluster_is_recorded_without_a_call(cluster: FakeCluster) -> No
         "superseded": [],
         "leaving": [],
     }
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_a_blocked_worker_is_named_with_its_pod_and_stops_the_removal(cluster: FakeCluster) -> None:
@@ -92,7 +92,7 @@ def test_a_blocked_worker_is_named_with_its_pod_and_stops_the_removal(cluster: F
     assert "stays cordoned" in text
     assert "demo-worker-2: not tried, because demo-worker-3 could not be removed" in text
     assert "planted" not in text
-    assert cluster.done == []
+    assert cluster.actions == []
     assert cluster.cordoned() == ["demo-worker-3"]
 
 
@@ -119,7 +119,7 @@ def test_after_ctrl_c_no_further_node_leaves(
     with pytest.raises(OxideError) as caught:
         update_roster(roster_props(3, 3), roster_props(2, 0))
 
-    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+    assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
     assert "demo-worker-1: not tried, because the run was interrupted" in str(caught.value)
     assert "demo-cp-3: not tried, because the run was interrupted" in str(caught.value)
     assert cluster.cordoned() == []
@@ -138,7 +138,7 @@ def test_ctrl_c_ends_a_drain_without_removing_the_node(
     with pytest.raises(OxideError, match="demo-worker-3: interrupted while waiting for the drain"):
         update_roster(roster_props(3, 3), {**roster_props(3, 2), "drain_timeout": 600})
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_the_next_run_resumes_where_a_failed_one_stopped(cluster: FakeCluster) -> None:
@@ -146,10 +146,10 @@ def test_the_next_run_resumes_where_a_failed_one_stopped(cluster: FakeCluster) -
     with pytest.raises(OxideError):
         update_roster(roster_props(3, 3), roster_props(3, 1))
     cluster.pdb_blocked = set()
-    cluster.done = []
+    cluster.actions = []
     update_roster(roster_props(3, 3), roster_props(3, 1))
 
-    assert cluster.done == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
+    assert cluster.actions == ["reset demo-worker-2 graceful", "delete demo-worker-2"]
 
 
 @pytest.mark.parametrize("steps", range(10))
@@ -165,10 +165,10 @@ def test_a_removal_killed_at_any_step_is_finished_by_the_next_run(
                 raise Killed
             super().append(entry)
 
-    cluster.done = KillingLog()
+    cluster.actions = KillingLog()
     with pytest.raises(Killed):
         update_roster(roster_props(3, 3), roster_props(1, 1))
-    cluster.done = []
+    cluster.actions = []
     update_roster(roster_props(3, 3), roster_props(1, 1))
 
     assert set(cluster.nodes) == {"demo-cp-1", "demo-worker-1"}
@@ -182,7 +182,7 @@ def test_a_dead_worker_is_taken_out_of_kubernetes_with_a_warning(
     cluster.pdb_blocked = {"demo-worker-3"}
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["delete demo-worker-3"]
+    assert cluster.actions == ["delete demo-worker-3"]
     assert any("demo-worker-3 does not answer" in text for text in warnings)
 
 
@@ -206,14 +206,14 @@ def test_an_unreachable_node_whose_kubelet_still_reports_is_drained(cluster: Fak
     with pytest.raises(OxideError, match="pod-on-demo-worker-3"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_a_dead_control_plane_leaves_first_by_its_member_id(cluster: FakeCluster) -> None:
     cluster.kill("demo-cp-2")
     update_roster(roster_props(3, 3), roster_props(1, 3))
 
-    assert cluster.done == [
+    assert cluster.actions == [
         *("remove demo-cp-2", "delete demo-cp-2"),
         *("leave demo-cp-3", "reset demo-cp-3 hard", "delete demo-cp-3"),
     ]
@@ -226,7 +226,7 @@ def test_a_member_that_cannot_leave_by_itself_is_removed(
     monkeypatch.setattr(etcd_membership, "ETCD_TIMEOUT", 5.0)
     update_roster(roster_props(3, 3), roster_props(2, 3))
 
-    assert cluster.done == [
+    assert cluster.actions == [
         *("remove demo-cp-3", "reset demo-cp-3 hard", "delete demo-cp-3"),
     ]
 
@@ -234,14 +234,14 @@ def test_a_member_that_cannot_leave_by_itself_is_removed(
 def test_removing_a_node_that_never_joined_changes_nothing(cluster: FakeCluster) -> None:
     update_roster(roster_props(5, 5), roster_props(3, 3))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_a_member_that_was_added_and_never_started_is_removed(cluster: FakeCluster) -> None:
     cluster.members["demo-cp-4"] = address_of(4)
     update_roster(roster_props(5, 3), roster_props(3, 3))
 
-    assert cluster.done == ["remove demo-cp-4"]
+    assert cluster.actions == ["remove demo-cp-4"]
 
 
 def test_an_unhealthy_remaining_control_plane_blocks_the_scale_down(
@@ -252,7 +252,7 @@ def test_an_unhealthy_remaining_control_plane_blocks_the_scale_down(
     with pytest.raises(OxideError, match=r"demo-cp-2: unwell.*Nothing was touched"):
         update_roster(roster_props(3, 3), roster_props(2, 1))
 
-    assert cluster.done == []
+    assert cluster.actions == []
     assert cluster.cordoned() == []
 
 
@@ -265,7 +265,7 @@ def test_a_dead_remaining_control_plane_blocks_the_scale_down(
     with pytest.raises(OxideError, match=r"demo-cp-3 cannot be removed.*demo-cp-2"):
         update_roster(roster_props(3, 3), roster_props(2, workers))
 
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
 
 
 def test_a_machine_that_got_the_address_of_a_lost_worker_is_not_reset(
@@ -276,7 +276,7 @@ def test_a_machine_that_got_the_address_of_a_lost_worker_is_not_reset(
     cluster.boots["demo-worker-2"] = 7
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["delete demo-worker-3"]
+    assert cluster.actions == ["delete demo-worker-3"]
     assert any(
         "IP address of demo-worker-3 now belongs to another server" in text for text in warnings
     )
@@ -302,7 +302,7 @@ def test_a_worker_whose_answer_is_lost_once_is_drained_and_reset(
     _drop_responses(cluster, monkeypatch, 3)
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+    assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
 def test_a_worker_is_not_removed_if_its_boot_id_check_times_out(
@@ -316,14 +316,14 @@ def test_a_worker_is_not_removed_if_its_boot_id_check_times_out(
     ):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_workers_leave_although_a_control_plane_is_dead(cluster: FakeCluster) -> None:
     cluster.kill("demo-cp-1")
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+    assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
 def test_a_failed_control_plane_removal_stops_further_removals(cluster: FakeCluster) -> None:
@@ -335,7 +335,7 @@ def test_a_failed_control_plane_removal_stops_further_removals(cluster: FakeClus
         update_roster(roster_props(3, 3), roster_props(1, 3))
 
     assert "demo-cp-2: not tried, because demo-cp-3 could not be removed" in str(caught.value)
-    assert cluster.done == []
+    assert cluster.actions == []
     assert cluster.cordoned() == ["demo-cp-3"]
 
 
@@ -347,7 +347,7 @@ def test_the_drain_is_skipped_with_a_warning_if_no_other_node_is_schedulable(
     cluster.pdb_blocked = {"demo-worker-1"}
     update_roster(roster_props(3, 3), roster_props(3, 0))
 
-    assert cluster.done[-2:] == ["reset demo-worker-1 hard", "delete demo-worker-1"]
+    assert cluster.actions[-2:] == ["reset demo-worker-1 hard", "delete demo-worker-1"]
     assert any("demo-worker-1 is not drained" in text for text in warnings)
 
 
@@ -366,7 +366,7 @@ def test_a_node_removed_before_the_bootstrap_is_only_powered_off(
 
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["power off demo-worker-3"]
+    assert cluster.actions == ["power off demo-worker-3"]
 
 
 def test_a_scale_down_to_a_control_plane_without_etcd_data_is_rejected(
@@ -378,7 +378,7 @@ def test_a_scale_down_to_a_control_plane_without_etcd_data_is_rejected(
     with pytest.raises(OxideError, match=r"etcd would lose its quorum.*Nothing was touched"):
         update_roster(roster_props(3, 1), roster_props(1, 1))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_a_control_plane_without_a_server_can_be_removed_before_the_bootstrap(
@@ -391,7 +391,7 @@ def test_a_control_plane_without_a_server_can_be_removed_before_the_bootstrap(
 
     update_roster(roster_props(3, 1), roster_props(1, 1))
 
-    assert cluster.done == ["power off demo-cp-2"]
+    assert cluster.actions == ["power off demo-cp-2"]
 
 
 def test_a_removed_server_that_has_not_joined_yet_is_powered_off(
@@ -400,7 +400,7 @@ def test_a_removed_server_that_has_not_joined_yet_is_powered_off(
     del cluster.nodes["demo-worker-3"]
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["power off demo-worker-3"]
+    assert cluster.actions == ["power off demo-worker-3"]
 
 
 def test_a_cluster_with_an_unreachable_control_plane_is_not_assumed_to_be_new(
@@ -422,7 +422,7 @@ def test_a_token_that_sees_no_server_removes_no_node(cluster, is_unreachable, mo
 
     with pytest.raises(OxideError, match="adminCidrs" if is_unreachable else "another project"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_an_unreachable_kubernetes_api_fails_before_anything_is_touched(
@@ -433,7 +433,7 @@ def test_an_unreachable_kubernetes_api_fails_before_anything_is_touched(
     with pytest.raises(OxideError, match=r"Kubernetes API does not answer.*Nothing was touched"):
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def _refusals(olds: dict[str, Any], news: dict[str, Any]) -> list[str]:
@@ -462,7 +462,7 @@ def test_a_server_that_is_protected_after_the_preview_is_rejected_before_its_nod
     with pytest.raises(UntouchedError, match="demo-worker-3 cannot be removed"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
 
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
 
 
 def test_a_protected_server_that_a_user_has_renamed_keeps_its_node(
@@ -475,7 +475,7 @@ def test_a_protected_server_that_a_user_has_renamed_keeps_its_node(
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert "`hcloud server disable-protection db-primary delete rebuild`" in reason
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def _hetzner_object(name: str, *, protected: bool = False, **fields: Any) -> Any:
@@ -509,7 +509,7 @@ def test_a_protected_primary_ip_blocks_the_removal_of_its_node(cluster: RemovalC
 
     with pytest.raises(UntouchedError, match="demo-cp-3-ipv4 cannot be removed"):
         update_roster(roster_props(3, 3), roster_props(1, 3))
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
     assert _refusals(roster_props(3, 3), roster_props(3, 1)) == []
 
 
@@ -558,7 +558,7 @@ def test_an_unreachable_hetzner_api_fails_the_removal_but_not_the_preview(
 
     with pytest.raises(UntouchedError, match="Hetzner: timed out"):
         update_roster(roster_props(3, 3), fewer)
-    assert cluster.done == cluster.cordoned() == []
+    assert cluster.actions == cluster.cordoned() == []
 
 
 @pytest.mark.parametrize("after", [1, 3])
@@ -624,7 +624,7 @@ def test_the_preview_lists_nodes_in_the_order_of_their_removal(messages: list[st
 def test_destroying_makes_no_call(cluster: FakeCluster) -> None:
     DictLifeCycle(RosterLifeCycle()).delete("demo", roster_props(3, 3))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_a_joined_pool_cannot_reuse_a_pool_name_of_the_cluster() -> None:
@@ -683,7 +683,7 @@ def test_a_node_that_still_runs_after_its_reset_is_powered_off(
 
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done[-2:] == ["power off demo-worker-3", "delete demo-worker-3"]
+    assert cluster.actions[-2:] == ["power off demo-worker-3", "delete demo-worker-3"]
     assert len(warnings) == 1
 
 
@@ -699,7 +699,7 @@ def test_an_empty_list_of_members_does_not_prove_that_a_member_has_left(
 
     with pytest.raises(OxideError, match="etcd lists no members"):
         update_roster(roster_props(3, 3), roster_props(2, 3))
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 @pytest.mark.parametrize("missing", ["demo-cp-1", "demo-cp-2"])
@@ -715,14 +715,14 @@ def test_nodes_leave_a_cluster_that_never_started_because_a_control_plane_got_no
     update_roster(roster_props(3, 3), roster_props(control_planes, 2))
 
     # A full project has room for the missing server only after this.
-    assert "delete the server of demo-worker-3" in cluster.done
+    assert "delete the server of demo-worker-3" in cluster.actions
 
 
 def _primary_ip(cluster: RemovalCluster, index: int, uid: str = "own", **fields: Any) -> Any:
     labels = {**naming.labels("demo", pool="cp", index=index), naming.LABEL_UID: uid}
     defaults = {"name": f"demo-cp-{index}-ipv4", "assignee_id": None, "protection": {}}
     primary_ip = SimpleNamespace(**{**defaults, **fields}, labels=labels)
-    primary_ip.delete = lambda: cluster.done.append(f"delete {primary_ip.name}")
+    primary_ip.delete = lambda: cluster.actions.append(f"delete {primary_ip.name}")
     return primary_ip
 
 
@@ -740,7 +740,7 @@ def test_create_deletes_only_the_clusters_unused_primary_ips(cluster: RemovalClu
 
     DictLifeCycle(RosterLifeCycle()).create(roster_props(1, 1))
 
-    assert cluster.done == ["delete demo-cp-2-ipv4"]
+    assert cluster.actions == ["delete demo-cp-2-ipv4"]
 
 
 def test_removed_servers_are_deleted_early_after_a_new_node_got_no_server(
@@ -750,11 +750,11 @@ def test_removed_servers_are_deleted_early_after_a_new_node_got_no_server(
     cluster.hetzner_objects = {"primary_ips": [_primary_ip(cluster, 2)]}
     wanted = roster_props(1, 4)
     outs = update_roster(roster_props(3, 3), wanted)
-    assert "delete demo-cp-2-ipv4" not in cluster.done
+    assert "delete demo-cp-2-ipv4" not in cluster.actions
 
     assert DictLifeCycle(RosterLifeCycle()).diff("demo", outs, wanted).changes
     update_roster(outs, wanted)
-    assert cluster.done[-2:] == ["delete the server of demo-cp-3", "delete demo-cp-2-ipv4"]
+    assert cluster.actions[-2:] == ["delete the server of demo-cp-3", "delete demo-cp-2-ipv4"]
 
 
 def test_only_removed_servers_that_are_off_are_deleted_early(cluster: RemovalCluster) -> None:
@@ -764,7 +764,7 @@ def test_only_removed_servers_that_are_off_are_deleted_early(cluster: RemovalClu
 
     make_room(props, left={"demo-worker-2", "demo-worker-3"}, staying={"demo-new-1"})
 
-    assert cluster.done == ["delete the server of demo-worker-3"]
+    assert cluster.actions == ["delete the server of demo-worker-3"]
 
 
 def test_a_member_that_has_rejoined_leaves_etcd_before_its_server_is_powered_off() -> None:

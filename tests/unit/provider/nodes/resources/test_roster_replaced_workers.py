@@ -21,7 +21,7 @@ from tests.support.removal_cluster import (
     RemovalCluster,
     fake_rebuilds,
     labels_of,
-    leaving_cluster,
+    removal_cluster,
     roster_props,
     start_run,
     update_roster,
@@ -37,7 +37,7 @@ def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
-    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
+    cluster = removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
     fake_rebuilds(monkeypatch, cluster)
     return cluster
 
@@ -74,7 +74,7 @@ def test_the_removal_of_replaced_workers_is_deferred_until_new_ones_are_ready(
     assert DictLifeCycle(RosterLifeCycle()).diff("demo", olds, news).changes is True
     outs = update_roster(olds, news)
 
-    assert cluster.done == []
+    assert cluster.actions == []
     assert cluster.cordoned() == []
     assert _names(outs["superseded"]) == ["demo-worker-1", "demo-worker-2"]
     assert [text.partition(": ")[0] for text in messages] == [
@@ -124,7 +124,7 @@ def test_the_only_working_worker_is_not_removed(
         DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))
     with pytest.raises(LeftBehindError, match=f"{reason}.*Nothing was touched"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
-    assert cluster.done == []
+    assert cluster.actions == []
     assert "demo-worker-2" not in cluster.cordoned()
 
 
@@ -139,7 +139,7 @@ def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
 
     with pytest.raises(OxideError, match="demo-worker-2: No other node can run"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
-    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+    assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
 def test_the_preview_warns_that_the_last_workers_are_not_drained(
@@ -184,7 +184,7 @@ def test_control_plane_removal_is_not_deferred_by_a_worker_replacement(
 ) -> None:
     outs = update_roster(_generation(roster_props(3, 2), 1), _generation(roster_props(1, 2), 2))
 
-    assert [action for action in cluster.done if action.startswith("delete")] == [
+    assert [action for action in cluster.actions if action.startswith("delete")] == [
         *("delete demo-cp-3", "delete demo-cp-2"),
     ]
     assert _names(outs["superseded"]) == ["demo-worker-1", "demo-worker-2"]
@@ -203,7 +203,7 @@ def test_old_workers_without_replacements_survive_the_next_change(
     outs = update_roster(second, fewer)
 
     old = [f"demo-worker-{i}" for i in (1, 2, 3)]
-    assert cluster.done == []
+    assert cluster.actions == []
     assert cluster.cordoned() == []
     assert _names(outs["superseded"])[:3] == old
     deferred_removals = [text for text in messages if "once the new workers are Ready" in text]
@@ -237,7 +237,7 @@ def test_reverting_a_generation_removes_only_oxides_cordons(cluster: FakeCluster
 
     # The second worker was cordoned by a user.
     assert cluster.cordoned() == ["demo-worker-2"]
-    assert cluster.done == []
+    assert cluster.actions == []
     assert _names(outs["superseded"]) == ["demo-worker-g2-1", "demo-worker-g2-2"]
 
 
@@ -249,7 +249,7 @@ def _failed_removal(
     with pytest.raises(OxideError, match="demo-worker-1: timed out waiting for the drain"):
         update_roster(olds, news)
     cluster.pdb_blocked = set()
-    cluster.done.clear()
+    cluster.actions.clear()
     return cluster.recorded[-1]
 
 
@@ -266,7 +266,7 @@ def test_reverting_a_failed_scale_down_rebuilds_the_removed_nodes(
 
     outs = update_roster(recorded, before)
 
-    assert sorted(cluster.done) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
+    assert sorted(cluster.actions) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
     assert sorted(cluster.nodes) == sorted(node["name"] for node in before["nodes"])
     assert cluster.cordoned() == []
     assert outs["leaving"] == []
@@ -284,7 +284,7 @@ def test_an_unreachable_worker_with_a_local_volume_is_not_rebuilt(cluster: Remov
     start_run(first)
     update_roster(second, first)
 
-    assert cluster.done == ["power on demo-worker-1", "rebuild demo-worker-2"]
+    assert cluster.actions == ["power on demo-worker-1", "rebuild demo-worker-2"]
 
 
 def test_a_control_plane_whose_removal_is_reverted_serves_behind_the_load_balancer_again(
@@ -317,7 +317,7 @@ def test_a_disk_is_wiped_although_the_first_call_is_lost(cluster: FakeCluster) -
     cluster.before_call["reset"] = lose_the_first
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
-    assert cluster.done == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
+    assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
 def test_a_partial_revert_rebuilds_only_the_nodes_that_are_declared_again(
@@ -327,7 +327,7 @@ def test_a_partial_revert_rebuilds_only_the_nodes_that_are_declared_again(
     start_run(roster_props(3, 2))
     update_roster(recorded, roster_props(3, 2))
 
-    assert cluster.done == ["rebuild demo-worker-2"]
+    assert cluster.actions == ["rebuild demo-worker-2"]
     assert cluster.cordoned() == []
     assert "demo-worker-3" not in cluster.nodes
 
@@ -339,7 +339,7 @@ def test_a_failed_scale_down_is_resumed(cluster: FakeCluster) -> None:
     )
     outs = update_roster(recorded, roster_props(3, 0))
 
-    assert cluster.done == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
+    assert cluster.actions == ["reset demo-worker-1 graceful", "delete demo-worker-1"]
     assert _names(outs["leaving"]) == ["demo-worker-1", "demo-worker-2", "demo-worker-3"]
 
 
@@ -348,14 +348,14 @@ def test_a_revert_rebuilds_removed_nodes_whose_servers_still_exist(
 ) -> None:
     before = roster_props(3, 3)
     fewest = update_roster(update_roster(before, roster_props(3, 2)), roster_props(3, 1))
-    cluster.done.clear()
+    cluster.actions.clear()
     messages.clear()
 
     start_run(before)
     DictLifeCycle(RosterLifeCycle()).diff("demo", fewest, before)
     outs = update_roster(fewest, before)
 
-    assert sorted(cluster.done) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
+    assert sorted(cluster.actions) == ["rebuild demo-worker-2", "rebuild demo-worker-3"]
     assert sorted(text.split(" stays")[0] for text in messages) == [
         "demo-worker-2",
         "demo-worker-3",
@@ -369,25 +369,25 @@ def test_a_revert_does_not_rebuild_nodes_whose_servers_are_deleted(
     before = roster_props(3, 3)
     fewer = update_roster(before, roster_props(3, 2))
     del cluster.addresses["demo-worker-3"]
-    cluster.done.clear()
+    cluster.actions.clear()
     cluster.alive.clear()
 
     DictLifeCycle(RosterLifeCycle()).diff("demo", fewer, before)
     update_roster(fewer, before)
 
     assert messages == []
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_removing_too_many_control_planes_is_rejected_after_a_failed_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cluster = leaving_cluster(monkeypatch, tmp_path, control_planes=5, workers=1)
+    cluster = removal_cluster(monkeypatch, tmp_path, control_planes=5, workers=1)
 
     with pytest.raises(OxideError, match="4 of 5 control planes would be removed at once"):
         update_roster(roster_props(5, 1), roster_props(1, 1))
 
-    assert cluster.done == []
+    assert cluster.actions == []
 
 
 def test_moving_workers_to_another_location_requires_a_new_generation() -> None:
