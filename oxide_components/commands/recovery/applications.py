@@ -51,6 +51,8 @@ def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
     if not fails_only_at_charts(pulumi):
         return pulumi.show("up", *yes)
     pulumi.show("preview")
+    if pulumi.was_interrupted:
+        return 1
     print(
         "The preview stops at the program's charts, which need the Kubernetes API. If the update "
         "also stops there after it has repaired the cluster, a second update follows.",
@@ -58,8 +60,9 @@ def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
     )
     if not confirmed and not is_confirmed("up"):
         return 1
-    if pulumi.show("up", "--yes", "--skip-preview") == 0:
-        return 0
+    code = pulumi.show("up", "--yes", "--skip-preview")
+    if code == 0 or pulumi.was_interrupted:
+        return code
     # A provider checks its connection only once in a run.
     deployment = exported(pulumi, "--show-secrets")
     if comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):

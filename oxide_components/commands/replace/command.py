@@ -80,7 +80,8 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
 def _require_preview(pulumi: PulumiCli) -> None:
     if pulumi.show("preview") == 0:
         return
-    if not (renders_charts(exported(pulumi)) and fails_only_at_charts(pulumi)):
+    has_charts = renders_charts(exported(pulumi))
+    if not has_charts or pulumi.was_interrupted or not fails_only_at_charts(pulumi):
         raise OxideError("The preview has failed, so no server was deleted")
 
 

@@ -35,6 +35,7 @@ class PulumiCli:
         self.cluster = cluster
         self._stack = ["--stack", stack] if stack else []
         self._variables: dict[str, str] = {}
+        self.was_interrupted = False
 
     def show(self, *args: str) -> int:
         """
@@ -53,9 +54,12 @@ class PulumiCli:
             return 1
         return self._relay(*args, "--yes", "--skip-preview")
 
+    def _note_interrupt(self, *_: object) -> None:
+        self.was_interrupted = True
+
     def _relay(self, *args: str) -> int:
-        # Ignore Ctrl-C in this process. Pulumi receives the signal too and exits cleanly.
-        before = signal.signal(signal.SIGINT, lambda *_: None)
+        # Keep running after Ctrl-C. Pulumi receives the signal too and exits cleanly.
+        before = signal.signal(signal.SIGINT, self._note_interrupt)
         # Suppress the stack outputs. Pulumi prints them after the errors, and the `nodes` output
         # can push the errors off the screen.
         command = [self._executable, *args, "--suppress-outputs", "--color=never", *self._stack]
