@@ -30,7 +30,7 @@ def faults(lab: Lab) -> list[dict[str, Any]]:
     return list(call(lab, "GET", "/_lab/faults").get("faults", []))
 
 
-def inject_fault(lab: Lab, fields: Mapping[str, Any]) -> None:
+def plan_fault(lab: Lab, fields: Mapping[str, Any]) -> None:
     """Injects a fault. The fields are those of the emulator's POST /_lab/faults."""
     call(lab, "POST", "/_lab/faults", fields)
 

@@ -177,7 +177,7 @@ def fault(args: argparse.Namespace) -> int:
         return 0
     if args.kind != "list":
         fields = dict(item.partition("=")[::2] for item in args.field)
-        api.inject_fault(lab, {"kind": args.kind, **{k: _number(v) for k, v in fields.items()}})
+        api.plan_fault(lab, {"kind": args.kind, **{k: _number(v) for k, v in fields.items()}})
     for planned in api.faults(lab):
         print(
             "  ".join(

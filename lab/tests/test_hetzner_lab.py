@@ -42,30 +42,30 @@ def test_actions_are_listed_by_id_and_by_resource(cloud: Client, root: str) -> N
 
 
 def test_injected_faults_affect_matching_requests(cloud: Client, root: str) -> None:
-    def inject_fault(**fault: Any) -> None:
+    def plan_fault(**fault: Any) -> None:
         assert send_request("POST", f"{root}/_lab/faults", fault)[0] == 201
 
-    inject_fault(kind="no_stock", server_type="cx33", count=1)
+    plan_fault(kind="no_stock", server_type="cx33", count=1)
     assert api_error_code(new_server, cloud, "a") == "resource_unavailable"
-    inject_fault(kind="error", method="GET", path="^/networks", status=503, count=2)
+    plan_fault(kind="error", method="GET", path="^/networks", status=503, count=2)
     assert api_error_code(cloud.networks.get_all) == "unavailable"
-    inject_fault(kind="action_fails", method="POST", path="^/servers$", code="action_failed")
+    plan_fault(kind="action_fails", method="POST", path="^/servers$", code="action_failed")
     with pytest.raises(ActionFailedException):
         new_server(cloud, "b")
-    inject_fault(kind="lost_response", method="POST", path="^/networks$")
+    plan_fault(kind="lost_response", method="POST", path="^/networks$")
     with pytest.raises((ConnectionError, RemoteDisconnected)):
         send_request("POST", f"{root}/v1/networks", {"name": "lost", "ip_range": "10.0.0.0/16"})
     assert send_request("DELETE", f"{root}/_lab/faults")[0] == 200
     assert [network.name for network in cloud.networks.get_all()] == ["lost"]
-    inject_fault(kind="delay", seconds=0.1)
+    plan_fault(kind="delay", seconds=0.1)
     began = time.monotonic()
     send_request("GET", f"{root}/v1/locations")
     assert time.monotonic() - began >= 0.1
-    inject_fault(kind="rate_limit", seconds=30)
+    plan_fault(kind="rate_limit", seconds=30)
     status, body, headers = send_request("GET", f"{root}/v1/servers")
     assert (status, body["error"]["code"]) == (429, "rate_limit_exceeded")
     assert headers["RateLimit-Remaining"] == "0"
-    inject_fault(kind="gateway", status=503)
+    plan_fault(kind="gateway", status=503)
     with urllib.request.urlopen(f"{root}/_lab/health") as response:
         assert response.status == 200
     assert api_error_code(cloud.servers.get_all) == "503"

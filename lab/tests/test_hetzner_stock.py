@@ -16,7 +16,7 @@ from tests.support.hetzner_steps import api_error_code, new_server, wait_for_act
 pytest_plugins = ["tests.support.hetzner_fixtures"]
 
 
-def inject_fault(root: str, kind: str, **fields: Any) -> None:
+def plan_fault(root: str, kind: str, **fields: Any) -> None:
     assert send_request("POST", f"{root}/_lab/faults", {"kind": kind, **fields})[0] == 201
 
 
@@ -26,7 +26,7 @@ def available_in(cloud: Client, name: str) -> set[str]:
 
 
 def test_a_type_sells_out_per_location_until_a_server_is_deleted(cloud: Client, root: str) -> None:
-    inject_fault(root, "sold_out", server_type="cx*,cax*", location="nbg1", stock=1)
+    plan_fault(root, "sold_out", server_type="cx*,cax*", location="nbg1", stock=1)
     first = new_server(cloud, "a")
     assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     assert "nbg1" in available_in(cloud, "cx23") & available_in(cloud, "cpx32")
@@ -39,19 +39,19 @@ def test_a_type_sells_out_per_location_until_a_server_is_deleted(cloud: Client, 
 def test_a_type_is_retired_and_then_removed_while_its_servers_stay(
     cloud: Client, root: str
 ) -> None:
-    inject_fault(root, "retired", server_type="cx33", location="nbg1")
+    plan_fault(root, "retired", server_type="cx33", location="nbg1")
     assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     assert api_error_code(new_server, cloud, "a") == "resource_unavailable"
     new_server(cloud, "a", location=Location("fsn1"))
-    inject_fault(root, "removed_type", server_type="cx33")
+    plan_fault(root, "removed_type", server_type="cx33")
     assert cloud.server_types.get_by_name("cx33") is None
     assert api_error_code(new_server, cloud, "b", location=Location("fsn1")) == "invalid_input"
     assert cloud.servers.get_by_name("a").server_type.name == "cx33"
 
 
 def test_the_available_flag_can_be_wrong_in_both_directions(cloud: Client, root: str) -> None:
-    inject_fault(root, "listed_unavailable", server_type="cx33", location="nbg1")
-    inject_fault(root, "no_stock", location="fsn1", count=0, after=1)
+    plan_fault(root, "listed_unavailable", server_type="cx33", location="nbg1")
+    plan_fault(root, "no_stock", location="fsn1", count=0, after=1)
     assert available_in(cloud, "cx33") == {"fsn1", "hel1"}
     new_server(cloud, "a")
     new_server(cloud, "b", location=Location("fsn1"))
@@ -61,7 +61,7 @@ def test_the_available_flag_can_be_wrong_in_both_directions(cloud: Client, root:
 
 
 def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> None:
-    inject_fault(root, "unsupported_location", server_type="cx33", location="nbg1")
+    plan_fault(root, "unsupported_location", server_type="cx33", location="nbg1")
     assert "nbg1" in available_in(cloud, "cx33")
     new_server(cloud, "a", location=Location("fsn1"))
     order = {"name": "b", "server_type": "cx33", "image": "debian-13", "location": "nbg1"}
@@ -75,7 +75,7 @@ def test_a_listed_type_is_refused_as_unsupported(cloud: Client, root: str) -> No
 
 
 def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str) -> None:
-    inject_fault(root, "order_vanishes", server_type="cx33")
+    plan_fault(root, "order_vanishes", server_type="cx33")
     with pytest.raises(ActionFailedException):
         new_server(cloud, "a")
     assert cloud.servers.get_all() == cloud.primary_ips.get_all() == []
@@ -86,7 +86,7 @@ def test_an_accepted_order_vanishes_with_its_addresses(cloud: Client, root: str)
 def test_an_order_beyond_a_limit_is_rejected(
     cloud: Client, root: str, limit: dict[str, int]
 ) -> None:
-    inject_fault(root, "limit", **limit)
+    plan_fault(root, "limit", **limit)
     new_server(cloud, "a")
     assert api_error_code(new_server, cloud, "b") == "resource_limit_exceeded"
 
@@ -94,8 +94,8 @@ def test_an_order_beyond_a_limit_is_rejected(
 def test_type_changes_and_primary_ips_are_subject_to_stock_and_quota(
     cloud: Client, root: str
 ) -> None:
-    inject_fault(root, "limit", cores=4, primary_ips=2)
-    inject_fault(root, "sold_out", server_type="cpx32")
+    plan_fault(root, "limit", cores=4, primary_ips=2)
+    plan_fault(root, "sold_out", server_type="cpx32")
     server = new_server(cloud, "a")
     wait_for_actions(server.power_off())
     for name, code in (("cpx32", "resource_unavailable"), ("cx43", "resource_limit_exceeded")):

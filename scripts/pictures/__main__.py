@@ -46,7 +46,7 @@ def record_all(stack: Stack) -> None:
     record(stack, "plan", f"pulumi config set talosVersion {NEW_TALOS}", "bin/oxide plan")
     stack.set("talosVersion", OLD_TALOS)
 
-    api.inject_fault(stack.lab, {"kind": "dead", "server": BROKEN_NODE})
+    api.plan_fault(stack.lab, {"kind": "dead", "server": BROKEN_NODE})
     eventually("the node is NotReady", lambda: BROKEN_NODE not in stack.ready_nodes())
     record(stack, "diagnose", "bin/oxide diagnose", exit_code=1)
 

@@ -18,7 +18,7 @@ class Hetzner:
         self._root = root
         self.client = client(root)
 
-    def inject_fault(self, fault: dict[str, Any]) -> None:
+    def plan_fault(self, fault: dict[str, Any]) -> None:
         assert send_request("POST", f"{self._root}/_lab/faults", fault)[0] == 201
 
     def add(self, name: str, server_type: str, labels: dict[str, str]) -> None:

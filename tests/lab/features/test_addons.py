@@ -369,7 +369,7 @@ def test_a_dead_cluster_refuses_to_disable_add_ons_but_honors_delete_volumes(
     balancers = {balancer.id for balancer in stack.cloud.load_balancers.get_all()}
     deploy_web(stack)
     assert len(stack.cloud.volumes.get_all()) == len(before) + 1
-    api.inject_fault(stack.lab, {"kind": "dead", "server": "volumes-cp-1"})
+    api.plan_fault(stack.lab, {"kind": "dead", "server": "volumes-cp-1"})
     disable_addons(stack, "cloudController")
     preview = stack.run("preview")
     assert preview.code != 0

@@ -12,7 +12,7 @@ from contextlib import contextmanager, suppress
 import pytest
 import yaml
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from lab.repeating import repeated
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from tests.lab.helpers import node_events
@@ -92,7 +92,7 @@ def test_control_planes_leave_the_load_balancer_before_they_reboot(stack: Stack)
     """
     first = stack.cloud.servers.get_by_name(NAMES[0])
     assert first is not None
-    inject_fault(stack.lab, {"kind": "reboot_never_returns", "server": first.name, "count": 1})
+    plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": first.name, "count": 1})
     before = node_events.last_order(stack.lab)
     stack.set("rollout.nodeTimeout", "20")
     stack.set("talos.patches.controlPlanes[0]", NEEDS_REBOOT)

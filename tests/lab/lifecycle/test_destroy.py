@@ -39,7 +39,7 @@ def test_a_failed_first_up_leaves_nothing_after_a_destroy(
     new_cluster: Callable[[str, int], Stack],
 ) -> None:
     stack = new_cluster("nostock", 1)
-    api.inject_fault(stack.lab, {"kind": "no_stock", "count": 1})
+    api.plan_fault(stack.lab, {"kind": "no_stock", "count": 1})
     run = stack.run("up", "--yes", "--skip-preview")
     assert run.code != 0
     assert "resource_unavailable" in run.text
@@ -54,7 +54,7 @@ def test_a_cluster_that_was_never_bootstrapped_is_destroyed(
     new_cluster: Callable[[str, int], Stack],
 ) -> None:
     stack = new_cluster("unborn", 1)
-    api.inject_fault(stack.lab, {"kind": "never_boots", "server": "unborn-cp-1"})
+    api.plan_fault(stack.lab, {"kind": "never_boots", "server": "unborn-cp-1"})
     process = stack.start("up", "--yes", "--skip-preview")
     deadline = time.monotonic() + 120
     while len(stack.cloud_objects().get("servers", [])) < 2:

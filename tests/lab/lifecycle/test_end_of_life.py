@@ -49,7 +49,7 @@ def stack(new_stack: Callable[..., Stack]) -> AgedStack:
     stack.up()
     (stack.project / "later").mkdir()
     (stack.project / "later" / "sitecustomize.py").write_text(LATER)
-    api.inject_fault(stack.lab, {"kind": "retired", "server_type": "cx*"})
+    api.plan_fault(stack.lab, {"kind": "retired", "server_type": "cx*"})
     return AgedStack(stack.lab, stack.project, stack.name)
 
 
@@ -100,7 +100,7 @@ def test_the_advice_of_diagnose_lets_the_cluster_grow_and_upgrade(stack: AgedSta
 @only_in_soak
 def test_a_restore_orders_the_fallback_of_a_removed_type(stack: AgedStack) -> None:
     stack.talosctl("-n", "10.0.0.11", "etcd", "snapshot", str(stack.project / "etcd.db"))
-    api.inject_fault(stack.lab, {"kind": "removed_type", "server_type": "cx*"})
+    api.plan_fault(stack.lab, {"kind": "removed_type", "server_type": "cx*"})
     stack.cloud.servers.get_by_name("retired-cp-1").delete().wait_until_finished()
     stack.set("backup.restoreFrom", "./etcd.db")
     stack.ok("refresh", "--yes", "--skip-preview", "--target", stack.server_urn("retired-cp-1"))
@@ -126,7 +126,7 @@ def test_without_an_image_a_node_is_removed_but_none_is_replaced(stack: AgedStac
 
 
 def test_a_destroy_works_after_hetzner_removed_every_server_type(stack: AgedStack) -> None:
-    api.inject_fault(stack.lab, {"kind": "removed_type", "server_type": "*"})
+    api.plan_fault(stack.lab, {"kind": "removed_type", "server_type": "*"})
 
     stack.ok("destroy", "--yes", "--skip-preview", "--run-program")
 

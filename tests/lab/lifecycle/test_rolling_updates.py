@@ -11,7 +11,7 @@ from itertools import pairwise
 
 import pytest
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from oxide_components.common.formats import go_yaml
 from tests.lab.helpers import node_events
 from tests.lab.helpers.availability import monitor_availability, run_application
@@ -165,7 +165,7 @@ def _config(stack: Stack, *options: str) -> str:
 
 
 def test_a_failing_node_stops_the_roll_out_and_the_next_run_resumes_there(stack: Stack) -> None:
-    inject_fault(stack.lab, {"kind": "apply_fails", "server": "live-worker-2", "count": 0})
+    plan_fault(stack.lab, {"kind": "apply_fails", "server": "live-worker-2", "count": 0})
     stack.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262144'}}")
     before = node_events.last_order(stack.lab)
     run = stack.run("up", "--yes", "--skip-preview")

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
@@ -235,7 +235,7 @@ def test_no_control_plane_is_touched_without_a_snapshot_in_the_bucket(
 def test_an_image_that_is_not_found_leaves_the_node_as_it_was(stack: Stack) -> None:
     stack.ok("config", "set", "--path", "backup.bucket.bucket", "backups")
     stack.unset("rollout.canary")
-    inject_fault(stack.lab, {"kind": "image_not_found", "server": SECOND, "count": 0})
+    plan_fault(stack.lab, {"kind": "image_not_found", "server": SECOND, "count": 0})
     before = node_events.last_order(stack.lab)
     run = _failed_up(stack)
 
@@ -251,7 +251,7 @@ def test_an_image_that_is_not_found_leaves_the_node_as_it_was(stack: Stack) -> N
 @only_in_soak
 def test_a_node_that_rolls_back_its_upgrade_stays_in_service(stack: Stack) -> None:
     clear_faults(stack.lab)
-    inject_fault(stack.lab, {"kind": "upgrade_falls_back", "server": SECOND, "count": 0})
+    plan_fault(stack.lab, {"kind": "upgrade_falls_back", "server": SECOND, "count": 0})
     before = node_events.last_order(stack.lab)
     run = _failed_up(stack)
 
@@ -268,7 +268,7 @@ def test_a_node_that_never_returns_stays_out_of_service_and_the_cluster_serves(
     stack: Stack,
 ) -> None:
     clear_faults(stack.lab)
-    inject_fault(stack.lab, {"kind": "reboot_never_returns", "server": SECOND, "count": 1})
+    plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": SECOND, "count": 1})
     # The timeout can be short, because the first node to be upgraded hangs anyway.
     stack.set("rollout.nodeTimeout", "15")
     before = node_events.last_order(stack.lab)
@@ -308,7 +308,7 @@ def test_a_resumed_run_upgrades_talos_then_kubernetes_within_the_pdb(
     # The boot is so slow that Kubernetes taints the node until seconds after it is Ready. The next
     # node's pods need it.
     slow = {"kind": "slow_boot", "server": "up-worker-1", "seconds": GRACE + 10, "count": 1}
-    inject_fault(stack.lab, slow)
+    plan_fault(stack.lab, slow)
     before = node_events.last_order(stack.lab)
     with monitor_availability(stack, BUDGET) as availability:
         text = stack.up().text

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from oxide_components.commands.new.ci_files import add_ci_files
 from tests.lab.helpers.stacks import HEALTHY, Stack, findings_in
 from tests.lab.helpers.workflows import RUNNER, on_runner, run_workflow
@@ -128,14 +128,14 @@ def test_jobs_add_and_remove_nodes_and_a_refresh_records_no_drift(stack: Stack) 
 def test_a_job_closes_the_firewall_after_a_failed_update(stack: Stack) -> None:
     stack.set("hetznerLabels.team", "a")
     fault = {"kind": "error", "status": 403, "code": "forbidden", "message": "planted"}
-    inject_fault(stack.lab, {**fault, "method": "PUT", "path": "networks", "count": 0})
+    plan_fault(stack.lab, {**fault, "method": "PUT", "path": "networks", "count": 0})
 
     assert "planted" in _job(stack, "up.yml", [0, 1, 0])
 
 
 def test_a_job_closes_the_firewall_after_a_killed_update(stack: Stack) -> None:
     stack.set("hetznerLabels.team", "b")
-    inject_fault(stack.lab, {"kind": "delay", "method": "PUT", "path": "networks", "seconds": 10})
+    plan_fault(stack.lab, {"kind": "delay", "method": "PUT", "path": "networks", "seconds": 10})
     _job(stack, "up.yml", [0, 1, 0], KILLED_WITH_ITS_LOCK)
 
     assert "locked" in _job(stack, "up.yml", [0, 1, 0])

@@ -122,8 +122,8 @@ def built_wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def screen(lab: Lab, folder: Path, built_wheel: Path) -> str:
     """`oxide new` from a wheel that is then deleted, in a new account with cx and cax sold out."""
-    api.inject_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
-    api.inject_fault(lab, {"kind": "limit", "servers": NODES})
+    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    api.plan_fault(lab, {"kind": "limit", "servers": NODES})
     wheel = Path(shutil.copy(built_wheel, folder.parent))
     with opened_terminal(lab, folder) as terminal:
         screen = terminal.run(new_from(wheel), answers(lab) if SOAK else answers(lab, "1", "1"))
@@ -358,7 +358,7 @@ def test_a_project_from_a_git_url_depends_on_its_commit(
     repository: tuple[Path, str],
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
-    api.inject_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
+    api.plan_fault(lab, {"kind": "sold_out", "server_type": "cx*,cax*"})
     (source, url) = repository
     folder = _folder(tmp_path_factory)
     script = new_from(f"git+{url.replace('//', '//me:s3cret@')}", "small")

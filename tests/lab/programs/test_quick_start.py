@@ -35,7 +35,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
     folder.mkdir()
     api.reset_request_counts(lab)
     for fault in ({"kind": "listed_unavailable", "server_type": "cx*"}, *BUILDER_FAULTS):
-        api.inject_fault(lab, fault)
+        api.plan_fault(lab, fault)
     stack = Stack(lab, folder / "prod", "prod")
     yield stack
     # Other files of this lab use README's names too.
@@ -118,7 +118,7 @@ def test_the_cluster_has_the_secure_settings(stack: Stack) -> None:
 def test_ctrl_c_stops_a_scale_up(terminal: Terminal, stack: Stack) -> None:
     # The update cannot end before this node has booted.
     last = "prod-worker-5"
-    api.inject_fault(stack.lab, {"kind": "slow_boot", "server": last, "seconds": 20, "count": 1})
+    api.plan_fault(stack.lab, {"kind": "slow_boot", "server": last, "seconds": 20, "count": 1})
     terminal.run("pulumi config set workers 5")
     terminal.start(quick_start.UP, YES)
     terminal.wait_until_shown("cluster-worker-5 +created")

@@ -70,7 +70,7 @@ SUBRESOURCES = {
 
 def _delay_actions(stack: Stack) -> None:
     """Delay action polls, so that objects exist before the provider reports them to the engine."""
-    api.inject_fault(
+    api.plan_fault(
         stack.lab,
         {"kind": "delay", "method": "GET", "path": "/actions", "seconds": 0.5, "count": 0},
     )

@@ -20,7 +20,7 @@ from hcloud.locations import Location
 from hcloud.networks import NetworkSubnet
 from hcloud.servers import BoundServer
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from lab.program import copy_program
 from oxide_components.commands.findings.cluster import _restoring
 from oxide_components.commands.survey.workloads import Component
@@ -100,7 +100,7 @@ def _problems(stack: Stack) -> dict[str, str]:
 
 def test_servers_whose_attachment_failed_are_attached_by_the_next_up(stack: Stack) -> None:
     refusal = {"kind": "error", "status": 422, "code": "ip_not_available", "count": 0}
-    inject_fault(
+    plan_fault(
         stack.lab, {"method": "POST", "path": r"/servers/\d+/actions/attach_to_network$", **refusal}
     )
     # The worker's server is ordered only after the control plane's, so it fails in a second run.
@@ -322,7 +322,7 @@ def test_servers_that_a_user_took_out_of_the_state_are_adopted(stack: Stack) -> 
 def test_recover_imports_the_resources_that_a_refresh_dropped(stack: Stack) -> None:
     """As after a refresh with another project's token."""
     gone = {"kind": "error", "method": "GET", "path": r"/\d+$", "status": 404, "code": "not_found"}
-    inject_fault(stack.lab, {**gone, "count": 0})
+    plan_fault(stack.lab, {**gone, "count": 0})
     stack.ok("refresh", "--yes", "--skip-preview")
     clear_faults(stack.lab)
     assert not [
@@ -449,7 +449,7 @@ def test_another_projects_token_changes_nothing(stack: Stack) -> None:
 def test_recover_imports_a_server_whose_create_response_was_lost(stack: Stack) -> None:
     servers = server_ids(stack)
     fault = {"kind": "lost_response", "method": "POST", "path": "/servers$", "count": 1}
-    inject_fault(stack.lab, fault)
+    plan_fault(stack.lab, fault)
     stack.set("workers", "2")
     assert stack.run(*UP).code != 0
     after_failure = server_ids(stack)

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from hcloud import Client
 
-from lab.api import call, clear_faults, inject_fault, reset_request_counts
+from lab.api import call, clear_faults, plan_fault, reset_request_counts
 from lab.instance import Lab, running
 from tests.acceptance.cluster import Cluster
 from tests.acceptance.destroy import destroy
@@ -49,7 +49,7 @@ def cloud(own_lab: Lab) -> Client:
     clear_faults(own_lab)
     # Each run starts with Hetzner's full hourly allowance, as in a new project.
     reset_request_counts(own_lab)
-    inject_fault(own_lab, {"kind": "listed_unavailable", "server_type": "cx*"})
+    plan_fault(own_lab, {"kind": "listed_unavailable", "server_type": "cx*"})
     return Client(token=own_lab.token, api_endpoint=own_lab.endpoint)
 
 
@@ -122,7 +122,7 @@ class Run:
 def _block_address(lab: Lab, cloud: Client, run: Run, node: str) -> None:
     run.wait_for(lambda: cloud.servers.get_by_name(node))
     address = cloud.servers.get_by_name(node).public_net.ipv4.ip
-    inject_fault(lab, {"kind": "blocked_address", "address": address})
+    plan_fault(lab, {"kind": "blocked_address", "address": address})
 
 
 def test_a_project_that_is_not_empty_is_rejected(cloud, environment) -> None:
@@ -143,7 +143,7 @@ def test_the_quota_and_the_price_are_shown_before_the_confirmation(environment) 
 
 
 def test_a_refused_type_of_the_user_ends_the_run_early(own_lab, environment) -> None:
-    inject_fault(own_lab, {"kind": "unsupported_location", "server_type": "cx43", "count": 0})
+    plan_fault(own_lab, {"kind": "unsupported_location", "server_type": "cx43", "count": 0})
 
     output = Run(environment | {"ACCEPTANCE_OTHER_TYPE": "cx43,cpx32"}).output(1)
 
@@ -154,12 +154,12 @@ def test_a_refused_type_of_the_user_ends_the_run_early(own_lab, environment) -> 
 def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
     own_lab, cloud, environment
 ) -> None:
-    inject_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
-    inject_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 10})
+    plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
+    plan_fault(own_lab, {"kind": "limit", "servers": 5, "cores": 20, "primary_ips": 10})
     run = Run(environment)
     _block_address(own_lab, cloud, run, WORKER)
     run.wait_for_text("find a type of another family")
-    inject_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 1})
+    plan_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 1})
 
     summary = run.output(0).splitlines()[-1]
 
@@ -187,9 +187,9 @@ def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
 def test_a_failed_installation_and_destroy_are_reported_with_a_cleanup_command(
     own_lab, cloud, environment
 ) -> None:
-    inject_fault(own_lab, {"kind": "install_fails", "server": "*"})
+    plan_fault(own_lab, {"kind": "install_fails", "server": "*"})
     refusal = {"method": "DELETE", "path": "/firewalls", "status": 422, "code": "invalid_input"}
-    inject_fault(own_lab, {"kind": "error", "count": 0, **refusal})
+    plan_fault(own_lab, {"kind": "error", "count": 0, **refusal})
     run = Run(environment)
     _block_address(own_lab, cloud, run, f"{NAME}-cp-2")
 
@@ -250,12 +250,12 @@ def test_a_refused_type_change_and_a_failed_boot_do_not_fail_the_run(
     own_lab, cloud, cluster
 ) -> None:
     """The nodes have a fallback type, and the destroy finds a server missing."""
-    inject_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
+    plan_fault(own_lab, {"kind": "sold_out", "server_type": "cx*"})
     cluster.up({"controlPlanes": "1", "fallbackServerTypes[0]": "cpx32"})
     cluster.run("kubectl", "create", "deployment", "web", "--image=registry.k8s.io/pause:3.10")
 
     change_type(cluster, "cx43")
-    inject_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 2})
+    plan_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 2})
     change_type(cluster, "cpx42")
 
     refused, locked = cluster.recorder.report.type_changes
@@ -267,7 +267,7 @@ def test_a_refused_type_change_and_a_failed_boot_do_not_fail_the_run(
 
 
 def test_a_refused_order_is_repeated_and_reported(own_lab, cluster) -> None:
-    inject_fault(own_lab, {"kind": "no_stock", "count": 1})
+    plan_fault(own_lab, {"kind": "no_stock", "count": 1})
 
     cluster.up({"controlPlanes": "1", "workers": "0", "talos.image": "os=talos"})
 

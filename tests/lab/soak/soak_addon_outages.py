@@ -38,7 +38,7 @@ def test_the_autoscaler_is_changed_and_removed_beside_its_pod_on_a_dead_node(sta
     node = stack.kubectl("get", "pods", *AUTOSCALER, "-o=jsonpath={.items[0].spec.nodeName}")
     other = next(name for name in stack.nodes() if name != node)
     stack.kubectl("config", "use-context", f"admin@{other}")
-    api.inject_fault(stack.lab, {"kind": "dead", "server": node})
+    api.plan_fault(stack.lab, {"kind": "dead", "server": node})
     eventually("the node is down", lambda: node not in stack.ready_nodes())
     # Kubernetes does this after five minutes.
     stack.kubectl("delete", "pods", *AUTOSCALER, "--wait=false")

@@ -20,7 +20,7 @@ def test_a_type_on_which_the_only_control_plane_does_not_boot_is_reverted(
     stack = new_stack("retyped", controlPlanes="1", workers="0", controlPlaneServerType="cx33")
     stack.up()
     node = "retyped-cp-1"
-    api.inject_fault(stack.lab, {"kind": "reboot_never_returns", "server": node, "count": 1})
+    api.plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": node, "count": 1})
     stack.set_all({"controlPlaneServerType": "cx43", "rollout.nodeTimeout": 10})
     assert stack.run("up", "--yes", "--skip-preview").code != 0
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 from hcloud.locations import Location
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from tests.lab.helpers.nat_gateway import up_with_gateway
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack, run_shell
 
@@ -24,7 +24,7 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
 def _block_next_address(stack: Stack) -> str:
     """The next order gets the address that was released last."""
     primary_ip = stack.cloud.primary_ips.create("ipv4", "blocked", Location("nbg1")).primary_ip
-    inject_fault(stack.lab, {"kind": "blocked_address", "address": primary_ip.ip})
+    plan_fault(stack.lab, {"kind": "blocked_address", "address": primary_ip.ip})
     primary_ip.delete()
     return str(primary_ip.ip)
 
@@ -125,7 +125,7 @@ def test_a_blocked_nat_gateway_is_reported_as_the_cause(new_stack: Callable[...,
     )
     clear_faults(stack.lab)
     gateway = up_with_gateway(stack, "10.0.2.2")
-    inject_fault(stack.lab, {"kind": "blocked_address", "address": gateway.public_net.ipv4.ip})
+    plan_fault(stack.lab, {"kind": "blocked_address", "address": gateway.public_net.ipv4.ip})
     stack.set_all({"workers": "2", "rollout.nodeTimeout": "20"})
 
     failed = stack.run("up", "--yes", "--skip-preview")

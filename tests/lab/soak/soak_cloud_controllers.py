@@ -71,7 +71,7 @@ def test_a_volume_that_cannot_be_attached_keeps_no_other_waiting(stack: Stack) -
     stack.kubectl("delete", "pod", "web", "--grace-period=1")
     eventually("it is detached", lambda: not stack.cloud.volumes.get_by_id(volume.id).server)
     refused = {"method": "POST", "path": f"/volumes/{volume.id}/actions/attach", "status": 422}
-    api.inject_fault(stack.lab, {"kind": "error", "code": "service_error", "count": 0, **refused})
+    api.plan_fault(stack.lab, {"kind": "error", "code": "service_error", "count": 0, **refused})
 
     manifest = stack.project / "web.yaml"
     stack.kubectl("apply", "-f", str(manifest))

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 
-from lab.api import inject_fault
+from lab.api import plan_fault
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
 from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
@@ -21,7 +21,7 @@ def test_a_rollback_leaves_hung_nodes_alone_and_prints_a_working_replace_command
     stack.kubectl("create", "configmap", "kept")
     stack.set_all({"talosVersion": OLD, "rollout.nodeTimeout": 15})
     for name in reversed(HANGING):
-        inject_fault(stack.lab, {"kind": "reboot_never_returns", "server": name, "count": 1})
+        plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": name, "count": 1})
         stack.set("rollout.canary[0]", name)
         assert f"{name} to boot after 15 s" in stack.run("up", "--yes", "--skip-preview").text
 

@@ -14,7 +14,7 @@ from itertools import groupby, pairwise
 
 import pytest
 
-from lab.api import inject_fault
+from lab.api import plan_fault
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
 from tests.lab.helpers.stacks import TRACEBACK, Stack
@@ -88,7 +88,7 @@ def test_recover_finishes_the_upgrade_that_a_killed_engine_began(
     stack.set("talosVersion", new)
     # The other pool keeps its version, which saves time.
     stack.set("rollout.canary[0]", point.pool)
-    inject_fault(
+    plan_fault(
         stack.lab, {"kind": "slow_boot", "server": point.node, "seconds": BOOT_DELAY, "count": 1}
     )
     start = node_events.last_order(stack.lab)
@@ -127,7 +127,7 @@ def test_a_failed_boot_after_a_killed_upgrade_rolls_back_to_the_old_talos(stack:
     (new,) = set(VERSIONS) - {old}
     stack.set("talosVersion", new)
     stack.set("rollout.canary[0]", point.pool)
-    inject_fault(stack.lab, {"kind": "upgrade_falls_back", "server": point.node, "count": 1})
+    plan_fault(stack.lab, {"kind": "upgrade_falls_back", "server": point.node, "count": 1})
     _kill_when(stack, point, node_events.last_order(stack.lab))
     run = stack.recover()
 
@@ -141,9 +141,7 @@ def test_a_failed_boot_after_a_killed_upgrade_rolls_back_to_the_old_talos(stack:
 
 def _kill_when(stack: Stack, point: Point, start: int) -> None:
     """Run `up` and kill it when the node reaches the point. The node's installer keeps running."""
-    inject_fault(
-        stack.lab, {"kind": "slow_install", "server": point.node, "seconds": 5, "count": 1}
-    )
+    plan_fault(stack.lab, {"kind": "slow_install", "server": point.node, "seconds": 5, "count": 1})
     output = stack.project / "killed.log"
     with output.open("w") as stream:
         process = stack.start("up", "--yes", "--skip-preview", output=stream)

@@ -53,7 +53,7 @@ def _fill(stack: Stack) -> None:
 
 
 def test_fewer_nodes_fit_the_limit_of_primary_ips(stack: Stack) -> None:
-    api.inject_fault(stack.lab, {"kind": "limit", "primary_ips": 4})
+    api.plan_fault(stack.lab, {"kind": "limit", "primary_ips": 4})
     assert "resource_limit_exceeded" in stack.run("up", "--yes", "--skip-preview").text
     findings = _findings(stack)
     assert list(findings) == ["cluster"]

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from tests.lab.helpers.availability import disruption_budget, monitor_availability, run_application
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 
@@ -26,7 +26,7 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
 
 @pytest.fixture(autouse=True)
 def _nothing_in_stock(stack: Stack) -> Iterator[None]:
-    inject_fault(stack.lab, {"kind": "sold_out", "server_type": "*"})
+    plan_fault(stack.lab, {"kind": "sold_out", "server_type": "*"})
     yield
     clear_faults(stack.lab)
 
@@ -101,7 +101,7 @@ def test_the_next_update_changes_nothing(stack: Stack) -> None:
 
 def test_a_new_server_takes_a_fall_back_type(stack: Stack) -> None:
     clear_faults(stack.lab)
-    inject_fault(stack.lab, {"kind": "sold_out", "server_type": "cx*"})
+    plan_fault(stack.lab, {"kind": "sold_out", "server_type": "cx*"})
     stack.set("fallbackServerTypes[0]", "cpx32")
     stack.up()
     before = _servers(stack)

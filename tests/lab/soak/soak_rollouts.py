@@ -181,7 +181,7 @@ def test_cordoned_workers_do_not_block_a_change(stack):
 
 
 def test_a_dead_node_blocks_no_change_and_hides_no_failure(stack):
-    api.inject_fault(stack.lab, {"kind": "dead", "server": "rolled-worker-2"})
+    api.plan_fault(stack.lab, {"kind": "dead", "server": "rolled-worker-2"})
     eventually("the node is down", lambda: "rolled-worker-2" not in stack.ready_nodes())
 
     assert "on rolled-worker-2: the node is down" in restart_all(stack, "dead")
@@ -212,7 +212,7 @@ def test_agents_that_cut_off_their_nodes_fail_the_change_and_the_advice_repairs_
             process = stack.start("up", "--yes", "--skip-preview", output=output)
         eventually("the new agents", lambda: "has not reported since" in log.read_text())
         for name in workers:
-            api.inject_fault(stack.lab, {"kind": "dead", "server": name})
+            api.plan_fault(stack.lab, {"kind": "dead", "server": name})
         assert process.wait(300) != 0
         for text in (log.read_text(), failed_up(stack)):
             assert re.search("stalled .*rolled-worker-.: the node went down during", text), text

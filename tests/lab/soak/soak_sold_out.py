@@ -58,8 +58,8 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
     new_cluster: Callable[..., Stack],
 ) -> None:
     stack = new_cluster("fall", controlPlanes=3, workers=1)
-    api.inject_fault(stack.lab, {"kind": "sold_out", "server_type": "cx33", "stock": 2})
-    api.inject_fault(stack.lab, {"kind": "sold_out", "server_type": "cx[245]3,cax*"})
+    api.plan_fault(stack.lab, {"kind": "sold_out", "server_type": "cx33", "stock": 2})
+    api.plan_fault(stack.lab, {"kind": "sold_out", "server_type": "cx[245]3,cax*"})
     _failed_up(stack, "resource_unavailable")
     first = _servers(stack)
     assert [name.split("-")[1] for name in first] == ["cp", "cp"]
@@ -71,7 +71,7 @@ def test_a_fallback_type_finishes_a_first_run_and_brings_back_a_lost_control_pla
 
     # Now the flag is wrong.
     api.clear_faults(stack.lab)
-    api.inject_fault(stack.lab, {"kind": "order_vanishes", "server_type": "cx33", "count": 0})
+    api.plan_fault(stack.lab, {"kind": "order_vanishes", "server_type": "cx33", "count": 0})
     lost = max(first)
     boots = _boot_ids(stack)
     stack.cloud.servers.get_by_name(lost).delete().wait_until_finished()
@@ -92,7 +92,7 @@ def test_a_server_is_replaced_only_after_a_delivered_order(
     urn = stack.server_urn(name)
     first = stack.cloud.servers.get_by_name(name).id
 
-    api.inject_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
+    api.plan_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
     stack.ok("preview", "--replace", urn)
     for option in ("--replace", "--target-replace"):
         run = stack.run("up", "--yes", "--skip-preview", option, urn)
@@ -108,7 +108,7 @@ def test_a_server_is_replaced_only_after_a_delivered_order(
     assert _servers(stack) == {"ordered-cp-1": "cx33 nbg1", name: "cpx32 nbg1"}
 
     api.clear_faults(stack.lab)
-    api.inject_fault(stack.lab, {"kind": "listed_unavailable", "server_type": "cx*"})
+    api.plan_fault(stack.lab, {"kind": "listed_unavailable", "server_type": "cx*"})
     stack.ok("up", "--yes", "--replace", "**Server::*-worker-1")
     assert _servers(stack) == dict.fromkeys(stack.consistent_nodes(), "cx33 nbg1")
     assert not stack.planned()
@@ -149,11 +149,11 @@ def test_a_protected_cluster_moves_and_then_shrinks_to_its_limit(
     new_cluster: Callable[..., Stack],
 ) -> None:
     stack = new_cluster("move", controlPlanes=3, workers=0, deletionProtection=True)
-    api.inject_fault(stack.lab, {"kind": "sold_out", "location": "nbg1"})
+    api.plan_fault(stack.lab, {"kind": "sold_out", "location": "nbg1"})
     _failed_up(stack, "resource_unavailable")
 
     stack.set("location", "fsn1")
-    api.inject_fault(stack.lab, {"kind": "limit", "servers": 2})
+    api.plan_fault(stack.lab, {"kind": "limit", "servers": 2})
     _failed_up(stack, "resource_limit_exceeded")
     stack.set("location", "hel1")
     _run_advised(stack, _failed_up(stack, "cannot move"), "pulumi config set controlPlaneLocations")
@@ -173,8 +173,8 @@ def test_a_protected_cluster_whose_order_vanished_is_destroyed(
     new_cluster: Callable[..., Stack], method: str
 ) -> None:
     stack = new_cluster(method, controlPlanes=1, workers=1, deletionProtection=True)
-    api.inject_fault(stack.lab, {"kind": "order_vanishes", "count": 0})
-    api.inject_fault(stack.lab, {"kind": "listed_unavailable"})
+    api.plan_fault(stack.lab, {"kind": "order_vanishes", "count": 0})
+    api.plan_fault(stack.lab, {"kind": "listed_unavailable"})
     _failed_up(stack, "resource_unavailable")
 
     if method == "setting":
@@ -195,11 +195,11 @@ def test_a_vanished_order_is_repeated_and_the_autoscaler_falls_back(
     pool["fallbackServerTypes[0]"] = "cpx32"
     stack.set_all({f"workerPools[0].{key}": value for key, value in pool.items()})
     enable_addons(stack, "cloudController")
-    api.inject_fault(stack.lab, {"kind": "order_vanishes"})
+    api.plan_fault(stack.lab, {"kind": "order_vanishes"})
     _failed_up(stack, "resource_unavailable")
     _run_advised(stack, stack.run("up", "--yes"), "bin/oxide recover")
 
-    api.inject_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
+    api.plan_fault(stack.lab, {"kind": "unsupported_location", "server_type": "cx33", "count": 0})
     spec = {"nodeSelector": {"kind": "burst"}, "containers": [{"name": "web", "image": "nginx"}]}
     stack.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec})
     with autoscaler(stack) as failures:

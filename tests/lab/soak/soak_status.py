@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from lab.api import clear_faults, inject_fault
+from lab.api import clear_faults, plan_fault
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import HEALTHY, Stack, findings_in
 
@@ -140,7 +140,7 @@ def test_expired_credentials_are_renewed_as_advised(stack: Stack) -> None:
 
 
 def test_status_reports_a_failed_upgrade_and_an_unfinished_removal(stack: Stack) -> None:
-    inject_fault(stack.lab, {"kind": "image_not_found", "server": "shop-cp-2"})
+    plan_fault(stack.lab, {"kind": "image_not_found", "server": "shop-cp-2"})
     stack.set_all({"talosVersion": "v1.14.10", "workers": 1})
     assert stack.run(*UP).code != 0
     text = _screen(stack, "failed-upgrade", 1)

@@ -27,7 +27,7 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
 
 def test_services_are_restarted_after_a_failed_image_pull(stack: Stack) -> None:
     # Fail the image pulls of etcd and the kubelet on most control planes.
-    api.inject_fault(stack.lab, {"kind": "service_image_not_found", "server": "*", "count": 6})
+    api.plan_fault(stack.lab, {"kind": "service_image_not_found", "server": "*", "count": 6})
     text = stack.up().text
 
     assert "pulls-cp-1: restarting its kubelet: Failed to run pre stage" in text
@@ -40,7 +40,7 @@ def test_services_are_restarted_after_a_failed_image_pull(stack: Stack) -> None:
 def test_ctrl_c_ends_a_run_that_waits_for_an_installation(stack: Stack) -> None:
     stack.set("talosVersion", "v1.14.7")
     stack.set("rollout.canary[0]", NODE)
-    api.inject_fault(stack.lab, {"kind": "slow_install", "server": NODE, "seconds": 80, "count": 1})
+    api.plan_fault(stack.lab, {"kind": "slow_install", "server": NODE, "seconds": 80, "count": 1})
     before = node_events.last_order(stack.lab)
     process = stack.start("up", "--yes", "--skip-preview")
     deadline = time.monotonic() + 300

@@ -1,6 +1,6 @@
 """The checkout finishes the changes that release 0.4.0 has left unfinished."""
 
-from lab.api import inject_fault
+from lab.api import plan_fault
 from tests.lab.helpers.availability import run_application
 from tests.lab.helpers.interrupted_runs import UP, kill_when
 from tests.lab.helpers.node_events import last_order, of_stack
@@ -26,7 +26,7 @@ def test_a_killed_upgrade_is_finished(new_stack):
     node = "was-killed-worker-1"
     start = last_order(stack.lab)
     stack.set("talosVersion", NEW)
-    inject_fault(stack.lab, {"kind": "slow_install", "server": node, "seconds": 5, "count": 1})
+    plan_fault(stack.lab, {"kind": "slow_install", "server": node, "seconds": 5, "count": 1})
 
     def installs(_stack):
         return any(event.node == node for event in of_stack(stack, "upgrade-begin", after=start))

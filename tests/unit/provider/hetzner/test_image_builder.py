@@ -49,7 +49,7 @@ def _snapshots(hetzner: Hetzner) -> int:
 def test_a_second_builder_writes_the_image_if_the_first_misses_rescue_mode(
     hetzner: Hetzner, fault: str
 ) -> None:
-    hetzner.inject_fault({"kind": fault})
+    hetzner.plan_fault({"kind": fault})
 
     Engine(TalosImage).up(IMAGE)
 
@@ -68,7 +68,7 @@ def test_the_build_fails_after_two_builders_miss_rescue_mode(
     hetzner: Hetzner, faults: list[str], message: str
 ) -> None:
     for fault in faults:
-        hetzner.inject_fault({"kind": fault})
+        hetzner.plan_fault({"kind": fault})
 
     with pytest.raises(FailedError, match=message):
         Engine(TalosImage).up(IMAGE)

@@ -81,7 +81,7 @@ def test_each_node_gets_the_first_type_that_hetzner_delivers(
     hetzner: Hetzner, faults: list[dict[str, Any]], chosen: list[str]
 ) -> None:
     for fault in faults:
-        hetzner.inject_fault(fault)
+        hetzner.plan_fault(fault)
 
     assert _chosen() == chosen
     assert hetzner.names() == []
@@ -89,7 +89,7 @@ def test_each_node_gets_the_first_type_that_hetzner_delivers(
 
 def test_other_invalid_input_is_no_reason_for_a_fallback_type(hetzner: Hetzner) -> None:
     answer = {"status": 422, "code": "invalid_input", "message": "unsupported image"}
-    hetzner.inject_fault({"kind": "error", "method": "POST", "path": "^/servers$", **answer})
+    hetzner.plan_fault({"kind": "error", "method": "POST", "path": "^/servers$", **answer})
 
     with pytest.raises(OxideError, match="unsupported image"):
         _chosen()
@@ -105,7 +105,7 @@ def test_only_a_node_without_a_server_causes_an_update_and_an_order(hetzner: Het
     assert hetzner.orders() == 3
     assert LIFE_CYCLE.diff("", recorded, WANTED).changes
     hetzner.add_node(3, "cx33")
-    hetzner.inject_fault({"kind": "sold_out"})
+    hetzner.plan_fault({"kind": "sold_out"})
     assert not LIFE_CYCLE.diff("", recorded, WANTED).changes
 
 
@@ -158,7 +158,7 @@ def test_a_replacement_gets_the_preferred_type_even_if_listed_as_unavailable(
     hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, options: list[str], chosen: dict[str, str]
 ) -> None:
     hetzner.add_node(1, "cpx32")
-    hetzner.inject_fault({"kind": "listed_unavailable"})
+    hetzner.plan_fault({"kind": "listed_unavailable"})
 
     assert _replacing(monkeypatch, *options).get("chosen", {}) == chosen
     assert (hetzner.orders(), hetzner.names()) == (1 + len(chosen), ["demo-worker-1"])
@@ -179,8 +179,8 @@ def test_a_replacement_needs_a_trial_server_of_a_type_that_the_node_may_get(
     hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch, fault: dict[str, Any], reason: str
 ) -> None:
     hetzner.add_node(1, "cx33")
-    hetzner.inject_fault({"kind": "listed_unavailable"})
-    hetzner.inject_fault({**fault, "count": 0})
+    hetzner.plan_fault({"kind": "listed_unavailable"})
+    hetzner.plan_fault({**fault, "count": 0})
 
     error = _replacing(monkeypatch, "--replace=**")["error"]
 
@@ -195,7 +195,7 @@ def test_a_project_at_its_limit_can_replace_a_server_of_a_type_that_is_listed_as
     hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hetzner.add_node(1, "cx33")
-    hetzner.inject_fault({"kind": "limit", "servers": 1})
+    hetzner.plan_fault({"kind": "limit", "servers": 1})
 
     assert _replacing(monkeypatch, "--replace=**") == {"chosen": {"1": "cx33"}}
 
@@ -220,8 +220,8 @@ def test_at_the_limit_a_replacement_gets_a_listed_type_and_prefers_its_present_o
     warnings: list[str] = []
     monkeypatch.setattr(server_types, "log_warning", lambda _, text: warnings.append(text))
     hetzner.add_node(1, present)
-    hetzner.inject_fault({"kind": "limit", "servers": 1})
-    hetzner.inject_fault({"kind": "listed_unavailable", "server_type": unavailable})
+    hetzner.plan_fault({"kind": "limit", "servers": 1})
+    hetzner.plan_fault({"kind": "listed_unavailable", "server_type": unavailable})
 
     assert _replacing(monkeypatch, "--replace=**") == {"chosen": {"1": chosen}}
     assert "sold out" not in str(warnings)

@@ -95,7 +95,7 @@ def test_the_not_ready_error_includes_the_kubelets_service_event(cluster: Runnin
 
 @pytest.mark.parametrize("action", [Do.APPLY, Do.REBOOT])
 @pytest.mark.parametrize(
-    ("inject_fault", "reason"),
+    ("plan_fault", "reason"),
     [
         (
             lambda cluster: set_not_ready(cluster, "demo-cp-3"),
@@ -113,9 +113,9 @@ def test_the_not_ready_error_includes_the_kubelets_service_event(cluster: Runnin
     ],
 )
 def test_no_control_plane_is_changed_while_another_is_unhealthy(
-    cluster: RunningCluster, inject_fault: Any, reason: str, action: Do
+    cluster: RunningCluster, plan_fault: Any, reason: str, action: Do
 ) -> None:
-    inject_fault(cluster)
+    plan_fault(cluster)
 
     with pytest.raises(OxideError, match=f"before demo-cp-1 after .*{reason}"):
         _await_gate(cluster, "demo-cp-1", action)
@@ -227,7 +227,7 @@ def test_a_worker_that_a_person_has_uncordoned_is_in_service(cluster: RunningClu
 
 
 @pytest.mark.parametrize(
-    ("inject_fault", "reason"),
+    ("plan_fault", "reason"),
     [
         (lambda cluster: cluster.fake.api_unready.add("192.0.2.1"), "HTTP 500"),
         (lambda cluster: cluster.fake.unhealthy_members.add("demo-cp-1"), "unwell"),
@@ -239,9 +239,9 @@ def test_a_worker_that_a_person_has_uncordoned_is_in_service(cluster: RunningClu
     ],
 )
 def test_a_control_plane_is_healthy_only_with_its_api_etcd_and_static_pods(
-    cluster: RunningCluster, inject_fault: Any, reason: str
+    cluster: RunningCluster, plan_fault: Any, reason: str
 ) -> None:
-    inject_fault(cluster)
+    plan_fault(cluster)
 
     with pytest.raises(OxideError, match=reason):
         _finish(cluster, "demo-cp-1", 10)

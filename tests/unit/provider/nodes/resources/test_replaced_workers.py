@@ -94,8 +94,8 @@ def test_a_pool_is_not_deleted_while_one_of_its_servers_is_protected(
     """With an unreachable cluster, the other servers would be deleted without a drain."""
     cluster.protected = frozenset({"demo-worker-2"})
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
-    for inject_fault in (lambda: None, cluster.alive.clear):
-        inject_fault()
+    for plan_fault in (lambda: None, cluster.alive.clear):
+        plan_fault()
         with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
             DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", props)
 
