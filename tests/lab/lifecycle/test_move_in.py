@@ -1,13 +1,9 @@
-"""
-Migrating other clusters, and those of pre-release Oxide, with the commands of `oxide move-in`.
-"""
+"""Migrating other clusters with the commands of `oxide move-in`."""
 
-import io
 import json
 import subprocess
 import sys
-import tarfile
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -24,12 +20,8 @@ from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.availability import APPLICATION, deployment
 from tests.lab.helpers.inline_manifests import NAMESPACE_KEY, NAMESPACE_PATCH, inventory
 from tests.lab.helpers.node_lab import KUBERNETES_VERSION, eventually
-from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
-from tests.support import ROOT
+from tests.lab.helpers.stacks import TRACEBACK, Stack, make_stack, run_shell
 from tests.support.soak import SOAK
-
-BEFORE_RELEASES = "a1f6fb3"
-"""A commit whose stacks later code cannot read, because it had no `oxide` provider yet."""
 
 ADD_ONS = ("cloudController", "csi")
 
@@ -168,41 +160,11 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
     return cluster
 
 
-class _FormerStack(Stack):
-    """
-    A stack of that commit. Its provider runs in a Pulumi SDK plugin that the lab's Pulumi lacks.
-    """
-
-    @property
-    def env(self) -> dict[str, str]:
-        env = super().env
-        path = f"{self.project / 'bin'}:{env['PATH']}"
-        return {**env, "PATH": path, "PYTHONPATH": str(self.project)}
-
-
-def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
-    """A cluster created by the program of that commit."""
-    command = ["git", "archive", BEFORE_RELEASES, "Pulumi.yaml", "__main__.py", "oxide_components"]
-    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    assert archive.returncode == 0, f"in a shallow clone, run `git fetch --unshallow`: {archive}"
+def by_another_stack(lab: Lab, directory: Path) -> OldCluster:
+    """A cluster with Hetzner's controllers, a load balancer and a volume."""
     project = directory / "project"
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-        files.extractall(project, filter="data")
-    for folder in ("lab", ".venv"):
-        (project / folder).symlink_to(ROOT / folder)
-    plugin = project / "bin" / "pulumi-resource-pulumi-python"
-    plugin.parent.mkdir()
-    plugin.write_text(f'#!/bin/sh\nexec {ROOT}/.venv/bin/python -u -m pulumi.dynamic "$@"\n')
-    plugin.chmod(0o755)
-    stack = _FormerStack(lab, project, "former")
-    settings = {
-        "adminCidrs[0]": "127.0.0.0/8",
-        "deletionProtection": "false",
-        "ciliumChart": "./lab/charts/cilium",
-        "controlPlanes": "1",
-        "workers": "1",
-    }
-    stack.create(settings)
+    project.mkdir()
+    stack = make_stack(lab, project, "former", controlPlanes="1", workers="1")
     enable_addons(stack, *ADD_ONS)
     stack.up()
     cluster = OldCluster(lab, directory, "former-")
@@ -217,17 +179,9 @@ def by_former_oxide(lab: Lab, directory: Path) -> OldCluster:
     return cluster
 
 
-@pytest.fixture(params=[by_talosctl, by_former_oxide] if SOAK else [by_talosctl])
-def old(request: pytest.FixtureRequest, lab: Lab, tmp_path: Path) -> Iterator[OldCluster]:
-    """An old cluster, and the Talos image of its time."""
-    cloud = Client(token=lab.token, api_endpoint=lab.endpoint)
-    (image,) = cloud.images.get_all(label_selector="os=talos", architecture="x86")
-    labels = dict(image.labels or {})
-    if request.param is by_former_oxide:
-        # With a newer image, its nodes would be downgraded, which breaks their etcd.
-        image.update(labels={**labels, "version": "v1.13.9"})
-    yield request.param(lab, tmp_path)
-    image.update(labels=labels)
+@pytest.fixture(params=[by_talosctl, by_another_stack] if SOAK else [by_talosctl])
+def old(request: pytest.FixtureRequest, lab: Lab, tmp_path: Path) -> OldCluster:
+    return request.param(lab, tmp_path)
 
 
 def test_a_cluster_moves_in_with_all_its_objects(
