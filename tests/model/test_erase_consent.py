@@ -4,6 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from oxide_components.provider.nodes import journal
+
 from .advice import Advice, advice_in
 from .desired_settings import Pool
 from .disruption_invariants import ERASES
@@ -132,7 +134,7 @@ def test_a_replaced_worker_that_oxide_has_wiped_is_rebuilt(monkeypatch: pytest.M
     assert_reverts(life, TWO_WORKERS)
 
     assert ("demo-worker-2", "rebuilt") in life.world.touched
-    assert not any("unfinished" in server.labels for server in life.world.servers.values())
+    assert not any(journal.LABEL in server.labels for server in life.world.servers.values())
 
 
 def test_a_removal_label_alone_erases_no_disk(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -140,7 +142,7 @@ def test_a_removal_label_alone_erases_no_disk(monkeypatch: pytest.MonkeyPatch) -
     server = life.world.server_named("demo-worker-2")
     interrupt_at(life, monkeypatch, "demo-worker-2", "cordoned")
     assert not life.up(SINGLE).ok
-    server.labels["unfinished"] = "removal"
+    server.labels[journal.LABEL] = journal.Do.REMOVE
     server.dead = True
     life.world.sleep(100)
 
