@@ -6,9 +6,13 @@ from lab import api
 from tests.lab.helpers.stacks import Stack
 
 
+def request_counts(stack: Stack) -> Counter[str]:
+    return Counter(api.call(stack.lab, "GET", "/_lab/requests")["requests"])
+
+
 def requests_without_changes(stack: Stack) -> Counter[str]:
     api.reset_request_counts(stack.lab)
     assert stack.up().changes == {}
-    requests = api.call(stack.lab, "GET", "/_lab/requests")["requests"]
+    requests = request_counts(stack)
     print(requests)
-    return Counter(requests)
+    return requests

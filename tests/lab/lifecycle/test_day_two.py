@@ -4,11 +4,12 @@ Day two of one cluster: a Talos upgrade under a PDB, a killed run, and a scale-d
 `make test` runs this file, so it uses only the tools of `make up`. The tests build on each other.
 """
 
+import json
 from collections.abc import Callable
 
 import pytest
 
-from lab.api import inject_fault
+from lab.api import plan_fault, reset_request_counts
 from tests.lab.helpers import node_events
 from tests.lab.helpers.availability import (
     APPLICATION,
@@ -18,6 +19,7 @@ from tests.lab.helpers.availability import (
 )
 from tests.lab.helpers.interrupted_runs import UP, kill_when
 from tests.lab.helpers.killed_engines import assert_consistent, server_ids
+from tests.lab.helpers.request_counts import request_counts
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import (
     assert_one_at_a_time,
@@ -44,6 +46,39 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     stack.up()
     run_application(stack, replicas=REPLICAS, budget=REPLICAS)
     return stack
+
+
+def _pods_and_nodes(stack: Stack) -> list[tuple[object, ...]]:
+    objects = json.loads(stack.kubectl("get", "pods,nodes", "-o", "json"))["items"]
+    keys = ("name", "uid", "labels", "deletionTimestamp")
+    return [(*map(item["metadata"].get, keys), item["spec"]) for item in objects]
+
+
+def test_preview_plan_status_and_diagnose_change_nothing_before_a_drain(stack: Stack) -> None:
+    # No PDB selects these pods, so a real eviction would succeed.
+    stack.kubectl("create", "deployment", "bystander", "--image=nginx", "--replicas=2")
+    stack.kubectl("rollout", "status", "deployment/bystander", "--timeout=180s")
+    stack.set_all({"talosVersion": NEW, "workers": 1})
+    objects = _pods_and_nodes(stack)
+    state = stack.state()
+    start = node_events.last_order(stack.lab)
+    reset_request_counts(stack.lab)
+
+    preview = stack.ok("preview")
+    plan = stack.oxide("plan")
+    status = stack.oxide("status")
+    diagnosis = stack.diagnose()
+
+    assert f"{WORKERS[1]} will be removed" in preview.text
+    assert "will wait for pods in namespace default" in " ".join(plan.stdout.split()), plan
+    assert WORKERS[1] in status.stdout, status
+    assert f"PDB default/{APPLICATION}: allows no eviction" in diagnosis.stdout, diagnosis
+    assert _pods_and_nodes(stack) == objects
+    assert stack.state() == state
+    assert node_events.of_stack(stack, after=start) == []
+    assert {request.split()[0] for request in request_counts(stack)} == {"GET"}
+    stack.set("workers", len(WORKERS))
+    stack.kubectl("delete", "deployment", "bystander")
 
 
 def test_a_pdb_that_allows_no_eviction_stops_the_upgrade(stack: Stack) -> None:
@@ -78,7 +113,7 @@ def test_recover_finishes_an_upgrade_that_was_killed_during_a_reboot(stack: Stac
     stack.unset("rollout.canary")
     second = CONTROL_PLANES[1]
     # The node is still down when `recover` starts.
-    inject_fault(stack.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
+    plan_fault(stack.lab, {"kind": "slow_boot", "server": second, "seconds": 10, "count": 1})
     start = node_events.last_order(stack.lab)
 
     def is_down(stack: Stack) -> bool:
