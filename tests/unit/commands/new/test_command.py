@@ -790,3 +790,28 @@ def test_new_inside_a_project_of_the_same_name_suggests_an_update(
     assert "Updated Oxide" in capsys.readouterr().out
     assert main(["new", "staging"]) == 0
     assert main(["new", "prod", "--name", "second", "--stack", "second"]) == 0
+
+
+@pytest.mark.parametrize("entries", [[], [".git"]])
+def test_a_failure_keeps_an_existing_directory_and_its_content(
+    user: User, entries: list[str]
+) -> None:
+    user.project.mkdir(parents=True)
+    for name in entries:
+        (user.project / name).mkdir()
+    user.patch.setenv("FAILS", "stack init")
+
+    assert user.new() == 1
+
+    assert user.calls[-1].startswith("stack init")
+    assert os.listdir(user.project) == entries
+
+
+def test_an_upgrade_keeps_the_wheels_of_other_packages(user: User, existing_project: Path) -> None:
+    wheel = existing_project / "shop-1.0-py3-none-any.whl"
+    wheel.touch()
+
+    assert user.new() == 0
+
+    assert wheel.exists()
+    assert not (existing_project / OLD_WHEEL).exists()

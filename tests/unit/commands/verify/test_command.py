@@ -429,3 +429,36 @@ def test_diagnose_warns_of_leftovers(demo: VerifiedCluster) -> None:
     assert warning.startswith("warning: ")
     assert "namespace oxide-verify, volume pvc-1 (billed) -> " in warning
     assert "oxide verify --stack prod`" in warning
+
+
+def test_the_cleanup_keeps_a_namespace_without_oxides_label(demo: VerifiedCluster) -> None:
+    def take_over(_name: str) -> None:
+        if NAMESPACE_PATH in demo.objects:
+            demo.objects[NAMESPACE_PATH]["metadata"]["labels"] = {}
+
+    demo.on_create = take_over
+
+    demo.verify_text()
+
+    assert NAMESPACE_PATH in demo.objects
+
+
+@pytest.mark.parametrize(("namespace", "name"), [("shop", "oxide-verify"), ("oxide-verify", "db")])
+def test_the_reclaim_policy_of_another_claims_volume_is_not_changed(
+    demo: VerifiedCluster, namespace: str, name: str
+) -> None:
+    """The fake API fails on any PATCH."""
+    claim = {"namespace": namespace, "name": name}
+    spec = {"claimRef": claim, "persistentVolumeReclaimPolicy": "Retain"}
+    demo.kubernetes.add("/api/v1/persistentvolumes", {"metadata": {"name": "pv"}, "spec": spec})
+
+    assert demo.verify("time")["time"].startswith("passed")
+
+
+def test_the_volume_check_deletes_no_pod_of_another_namespace(demo: VerifiedCluster) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    demo.kubernetes.add(pods, {"metadata": {"name": "write-demo-worker-2"}})
+    demo.enable_addons()
+
+    assert "written on demo-worker-2" in demo.verify("volume", options=("--billed",))["volume"]
+    assert f"{pods}/write-demo-worker-2" in demo.objects

@@ -122,3 +122,19 @@ def test_recover_deletes_the_temp_files_of_this_stacks_killed_runs(
 
     assert {path.name for path in temp_directory.iterdir()} == {"oxide-efgh5678", "kubeconfig"}
     assert [path.name for path in kept.iterdir()] == ["prod.db"]
+
+
+def test_recover_keeps_another_clusters_kubeconfig_and_a_directory_with_other_files(
+    temp_directory: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    kubeconfig = temp_directory / "kubeconfig1234567890"
+    kubeconfig.write_text("certificate-authority-data: b3RoZXIgQ0E=")
+    directory = temp_directory / "oxide-upgrades"
+    directory.mkdir()
+    (directory / "talosconfig").write_text("ca: b3duIENB")
+    (directory / "notes.txt").touch()
+
+    remove_leftovers({"deployment": {"resources": [{"inputs": {"talosconfig": "ca: b3duIENB"}}]}})
+
+    assert set(temp_directory.iterdir()) == {kubeconfig, directory}

@@ -161,3 +161,11 @@ def test_the_error_names_a_controller_pod_that_cannot_be_pulled(cluster: Cluster
 
     with pytest.raises(OxideError, match=r"pod controller: ErrImagePull.*registry mirror"):
         ensure("a")
+
+
+def test_a_node_that_already_has_its_new_servers_id_keeps_its_pods(cluster: Cluster) -> None:
+    cluster.add("a", "hcloud://1")
+
+    DictLifeCycle(CloudNodesLifeCycle()).update("x", on_server("7"), on_server("1"))
+
+    assert cluster.deleted == []

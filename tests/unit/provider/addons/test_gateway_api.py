@@ -5,6 +5,7 @@ import json
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from pulumi.output import Unknown
@@ -223,3 +224,21 @@ def test_an_ipsec_key_is_20_random_bytes_and_changes_with_its_id() -> None:
     provider = DictLifeCycle(IpsecKeyLifeCycle())
     assert not provider.diff("ipsec-key", {"key_id": 3}, {"key_id": 3}).changes
     assert provider.diff("ipsec-key", {"key_id": 3}, {"key_id": 4}).changes
+
+
+def test_the_preview_applies_crds_only_as_a_dry_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    news = _with_standard_bundle("v1.5.0", tmp_path, monkeypatch)
+    queries = []
+
+    def answer(_api: object, _server: str, method: str, url: str, *_: object) -> tuple[int, bytes]:
+        if method == "GET":
+            return 404, b"{}"
+        queries.append(parse_qs(urlsplit(url).query))
+        return 200, b"{}"
+
+    monkeypatch.setattr(KubernetesApi, "request_to", answer)
+
+    assert _refusals({}, news) == []
+    assert [query.get("dryRun") for query in queries] == [["All"]]

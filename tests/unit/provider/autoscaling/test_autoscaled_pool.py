@@ -2,6 +2,7 @@
 Outdated nodes of an autoscaled pool are replaced one by one, and all are deleted with the pool.
 """
 
+import threading
 import time
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
+from oxide_components.common.process import progress
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
@@ -553,3 +555,35 @@ def test_a_full_cluster_deletes_a_node_before_it_waits_for_the_replacement(
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
     assert counts[1:] == servers_while_waiting
+
+
+def test_another_clusters_pool_with_the_same_name_and_network_is_kept(pool: Pool) -> None:
+    pool.servers[0].labels["cluster"] = "other"
+
+    DictLifeCycle(AutoscaledPoolLifeCycle()).create(pool.props())
+
+    assert _removed(pool) == ["demo-worker-2"]
+
+
+def test_a_node_that_gets_a_local_volume_during_its_drain_is_kept(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def drain(node: autoscaled_pool.AutoscaledNode, *_: object) -> None:
+        pool.fake.local_volumes.add(node.name)
+
+    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "drain", drain)
+
+    with pytest.raises(OxideError, match="would be erased"):
+        DictLifeCycle(AutoscaledPoolLifeCycle()).create(pool.props())
+    assert _removed(pool) == []
+
+
+def test_ctrl_c_at_the_end_of_a_drain_keeps_the_server(
+    pool: Pool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "drain", lambda *_: progress.interrupt())
+
+    with pytest.raises(OxideError, match="interrupted"):
+        DictLifeCycle(AutoscaledPoolLifeCycle()).create(pool.props())
+    assert _removed(pool) == []

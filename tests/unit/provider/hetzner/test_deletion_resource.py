@@ -276,3 +276,18 @@ def test_new_servers_that_depend_on_deleted_objects_cause_one_warning(
     (warning,) = warnings
     assert f"10.0.1.0/24, the placement group {group.id}, the firewall {firewall.id}," in warning
     assert "`pulumi up --refresh`" in warning
+
+
+def test_another_clusters_server_with_the_same_name_and_network_is_kept(cloud: Client) -> None:
+    network = new_network(cloud, "10.0.1.0/24")
+    new_server(cloud, NAME, labels={**LABELS, naming.LABEL_UID: "theirs"}, networks=[network])
+
+    assert _delete_and_list(cloud, uses_subnet=f"{network.id}-10.0.1.0/24") == [NAME]
+
+
+def test_a_users_empty_placement_group_is_not_taken_for_a_renamed_one(cloud: Client) -> None:
+    cloud.placement_groups.create("databases", "spread")
+
+    _delete_and_list(cloud, kind="placement group")
+
+    assert [group.name for group in cloud.placement_groups.get_all()] == ["databases"]

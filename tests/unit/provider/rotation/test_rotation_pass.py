@@ -45,6 +45,7 @@ class Stack:
         self.stages: dict[str, str | None] = {"own": None, "other": None}
         self.down: set[str] = set()
         self.config_map: Any = None
+        self.deleted: list[str] = []
         self.is_unreachable = False
         self.members = [etcd.Member(id="a1", name="own", address="10.0.0.11")]
         monkeypatch.setattr(etcd, "members", lambda *_: self.members)
@@ -74,7 +75,9 @@ class Stack:
         response: Any = {"items": []}
         if path == "/api/v1/nodes":
             response = {"items": list(map(self._node, self.stages))}
-        elif "configmaps" in path and method != "DELETE":
+        elif method == "DELETE":
+            self.deleted.append(path)
+        elif "configmaps" in path:
             response = self.config_map = body or self.config_map
         return (200, json.dumps(response).encode()) if response else (404, b"{}")
 
@@ -196,3 +199,14 @@ def test_a_new_cluster_never_gets_the_cas_of_its_secrets_file(stack: Stack) -> N
     assert stack.up() == "2"
     assert stack.last.outputs["is_complete"]
     assert ORIGINAL["os"]["cert"] not in stack.keyring.dump()
+
+
+def test_the_last_pass_deletes_only_the_config_map_with_the_old_ca(stack: Stack) -> None:
+    stack.up()
+    stack.up()
+    assert stack.deleted == []
+
+    assert stack.up() == "2"
+    assert stack.deleted == [
+        "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication"
+    ]

@@ -1,12 +1,15 @@
 """New nodes join, nodes on replaced servers rejoin, and a failed node stays in the state."""
 
 import re
+import threading
 from typing import Any
 
 import pytest
 from pulumi.output import Unknown
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.talos import etcd
+from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
 from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import address_of
@@ -482,3 +485,34 @@ def test_a_refresh_does_not_announce_the_repair_of_the_last_update(cluster: Runn
 
     assert not cluster.preview(NodeWithConfig(), refreshed, {**repaired, "kubeconfig": ""})
     assert cluster.messages == []
+
+
+def test_an_etcd_member_that_joins_between_the_two_disk_checks_is_not_removed(
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    olds, news = _replaced(cluster, "demo-cp-2")
+    has_data = etcd.has_data
+
+    def join_after_the_check(*args: Any) -> bool:
+        answer = has_data(*args)
+        cluster.fake.no_etcd_data.clear()
+        return answer
+
+    monkeypatch.setattr(etcd, "has_data", join_after_the_check)
+
+    NodeWithConfig().update("demo-cp-2", olds, news)
+
+    assert "demo-cp-2" in cluster.fake.members
+
+
+def test_no_stale_etcd_member_is_removed_after_ctrl_c(
+    cluster: RunningCluster, server: FakeServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    olds, news = _replaced(cluster, "demo-cp-2")
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    cluster.fake.before_call["list"] = progress.interrupt
+
+    with pytest.raises(OxideError, match="interrupted"):
+        NodeWithConfig().update("demo-cp-2", olds, news)
+
+    assert "demo-cp-2" in cluster.fake.members

@@ -6,8 +6,10 @@ from typing import Any
 import pytest
 from pulumi.output import Unknown
 
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.preview import removals
+from oxide_components.provider.nodes.resources import replaced_workers
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.run_data import deletion_blocks
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
@@ -94,8 +96,8 @@ def test_a_pool_is_not_deleted_while_one_of_its_servers_is_protected(
     """With an unreachable cluster, the other servers would be deleted without a drain."""
     cluster.protected = frozenset({"demo-worker-2"})
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
-    for plan_fault in (lambda: None, cluster.alive.clear):
-        plan_fault()
+    for inject_fault in (lambda: None, cluster.alive.clear):
+        inject_fault()
         with pytest.raises(OxideError, match="demo-worker-2 cannot be removed: protected"):
             DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", props)
 
@@ -155,3 +157,20 @@ def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
     cluster.kill("demo-cp-1")
     provider.delete("demo", props)
     assert not deletion_blocks.is_blocked(this_run(), workers)
+
+
+@pytest.mark.parametrize(
+    "bystander", [{POOL_NODE_LABEL: "db"}, {NODE_GROUP_LABEL: "demo-worker"}], ids=str
+)
+def test_deleting_a_pool_keeps_the_nodes_of_other_pools_and_of_the_autoscaler(
+    cluster: RemovalCluster, monkeypatch: pytest.MonkeyPatch, bystander: dict[str, str]
+) -> None:
+    monkeypatch.setattr(replaced_workers, "KubernetesApi", lambda *_: cluster)
+    for index in (1, 2, 3):
+        cluster.nodes[f"demo-worker-{index}"]["metadata"]["labels"][POOL_NODE_LABEL] = "worker"
+    cluster.nodes["demo-worker-3"]["metadata"]["labels"] |= bystander
+    props = {**_props(), "pool": _props(1)["nodes"]}
+
+    DictLifeCycle(ReplacedWorkersLifeCycle()).delete("demo", props)
+
+    assert list(cluster.nodes) == ["demo-cp-1", "demo-worker-3"]

@@ -794,3 +794,31 @@ def test_a_preview_outputs_the_removals_unless_an_update_plan_would_record_them(
     olds, news = (load(RosterProps, roster_props(1, workers)) for workers in (2, 1))
 
     assert RosterLifeCycle().previewed(olds, news).to_remove == names
+
+
+def test_ctrl_c_stops_the_power_offs_before_the_bootstrap(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.members.clear()
+    cluster.api_down = True
+    monkeypatch.setattr(progress, "is_interrupted", lambda: bool(cluster.actions))
+
+    with pytest.raises(OxideError, match="interrupted"):
+        update_roster(roster_props(3, 3), roster_props(3, 1))
+
+    assert cluster.actions == ["power off demo-worker-3"]
+
+
+def test_no_node_is_powered_off_if_a_control_plane_answers_only_the_second_check(
+    cluster: FakeCluster,
+) -> None:
+    cluster.members.clear()
+    cluster.api_down = True
+    alive = dict(cluster.alive)
+    cluster.kill("demo-cp-2")
+    cluster.before_call["list"] = lambda: cluster.alive.update(alive)
+
+    with pytest.raises(OxideError, match="Kubernetes API does not answer"):
+        update_roster(roster_props(3, 3), roster_props(3, 2))
+
+    assert cluster.actions == []
