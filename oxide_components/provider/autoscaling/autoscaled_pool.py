@@ -19,7 +19,7 @@ from oxide_components.clients.kubernetes.api import (
     ApiUnavailableError,
     KubernetesApi,
 )
-from oxide_components.clients.kubernetes.drain import DrainTimeoutError, pods_to_move
+from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_WORKER
@@ -384,14 +384,12 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
 
 
 def _drain_for_removal(node: AutoscaledNode, change: Change) -> None:
-    try:
-        node.empty(wait_for_removal(node.api, [node.name], change, node.urn))
-    except DrainTimeoutError as error:
-        # Pulumi deletes a resource with the properties in the state.
-        raise DrainTimeoutError(
-            f"{error}. A removed pool keeps its old timeout, so for slow pods, run `kubectl drain "
-            f"{node.name} --ignore-daemonsets --delete-emptydir-data`, then `pulumi up`"
-        ) from None
+    # Pulumi deletes a resource with the properties in the state.
+    hint = (
+        ". A removed pool keeps its old timeout, so for slow pods, run `kubectl drain "
+        f"{node.name} --ignore-daemonsets --delete-emptydir-data`, then `pulumi up`"
+    )
+    node.empty(wait_for_removal(node.api, [node.name], change, node.urn), hint=hint)
 
 
 class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLifeCycle):

@@ -587,3 +587,10 @@ def test_ctrl_c_at_the_end_of_a_drain_keeps_the_server(
     with pytest.raises(OxideError, match="interrupted"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).create(pool.props())
     assert _removed(pool) == []
+
+
+def test_a_drain_timeout_of_a_removed_pool_advises_a_manual_drain(pool: Pool) -> None:
+    pool.fake.pdb_blocked = {"demo-worker-2"}
+
+    with pytest.raises(OxideError, match=r"keeps its old timeout.*`kubectl drain demo-worker-2 "):
+        DictLifeCycle(AutoscaledPoolLifeCycle()).delete("demo", pool.props())
