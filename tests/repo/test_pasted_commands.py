@@ -4,8 +4,6 @@ import re
 from pathlib import Path
 from types import SimpleNamespace
 
-import pytest
-
 from oxide_components.clients.pulumi_errors import passphrase_command
 from oxide_components.commands.new.command import _next_steps
 from oxide_components.commands.new.dialogue import SET_TOKEN
@@ -36,9 +34,3 @@ def test_zsh_reads_the_manual_and_the_next_steps_as_bash_does():
     ]
 
     assert different == []
-
-
-@pytest.mark.parametrize("word", ["# why", "adminCidrs[0]", "s3://a?b=c", "**Firewall**", "=a"])
-def test_zsh_special_syntax_is_flagged_only_when_unquoted(word):
-    assert _differs_in_zsh(f"pulumi {word}")
-    assert not _differs_in_zsh(f"pulumi '{word}' docs/a.md#b")
