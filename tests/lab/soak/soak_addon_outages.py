@@ -1,6 +1,7 @@
 """Changes and drains while an add-on, a pod or a control plane is broken. One cluster."""
 
 import re
+import shlex
 
 import pytest
 
@@ -61,3 +62,18 @@ def test_the_advised_command_ends_a_pod_that_stays_terminating(stack):
     stack.kubectl(*advice[1].split())
 
     assert advice[2] not in stack.kubectl("get", "pods", "--all-namespaces")
+
+
+def test_the_advised_command_removes_the_finalizer_of_a_terminating_pod(stack):
+    (dead,) = stack.nodes().keys() - stack.ready_nodes()
+    metadata = {"name": "held", "namespace": "default", "finalizers": ["example.com/hold"]}
+    containers = [{"name": "held", "image": "nginx"}]
+    spec = {"nodeName": dead, "containers": containers, "terminationGracePeriodSeconds": 0}
+    stack.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    with pytest.raises(DrainTimeoutError) as raised:
+        drain(KubernetesApi(stack.outputs()["kubeconfig"]), dead, 10, None)
+    advice = re.search(r"`kubectl ([^`]* patch [^`]*)`", str(raised.value))
+
+    stack.kubectl(*shlex.split(advice[1]))
+
+    assert "held" not in stack.kubectl("get", "pods")

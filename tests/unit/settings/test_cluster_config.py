@@ -599,3 +599,16 @@ def test_a_nat_gateway_in_the_worker_pod_or_service_cidr_gets_a_warning(
 
     warnings = [line for line in config.warnings if "network.natGateway" in line]
     assert [danger in line for line in warnings] == ([True] if danger else [])
+
+
+@pytest.mark.parametrize(("minimum", "is_warned"), [(0, True), (1, False)])
+def test_an_untainted_autoscaled_pool_with_a_minimum_runs_ordinary_pods(minimum, is_warned):
+    pools = [
+        {"name": "db", "count": 1, "taints": [{"key": "db", "effect": "NoSchedule"}]},
+        {"name": "web", "autoscale": {"min": minimum, "max": 3}},
+    ]
+    settings = {"workers": 0, "workerPools": pools, "addons.cloudController": True}
+
+    warnings = ClusterConfig.parse(raw(settings)).warnings
+
+    assert any("off every worker" in warning for warning in warnings) == is_warned

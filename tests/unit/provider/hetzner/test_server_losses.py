@@ -133,3 +133,15 @@ def test_a_pvc_and_the_floating_ip_of_a_remaining_server_are_no_loss(cloud, serv
     _scale_down(server)
 
     assert loss_warnings == []
+
+
+@pytest.mark.parametrize(("change", "is_advised"), [(_replace, True), (_delete, False)])
+def test_converting_a_backup_is_advised_only_before_the_deletion(
+    server, loss_warnings, change, is_advised
+):
+    wait_for_actions(server.enable_backup())
+
+    change(server)
+
+    (warning,) = loss_warnings
+    assert ("convert it to a snapshot" in warning) == is_advised

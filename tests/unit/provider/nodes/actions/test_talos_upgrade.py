@@ -11,6 +11,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import loop
 from oxide_components.provider.nodes.actions import talos_upgrade
 from oxide_components.provider.nodes.polling import is_api_down
+from tests.support.dict_life_cycle import new_run
 from tests.support.fake_hetzner import FakeServer
 from tests.support.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
 
@@ -485,6 +486,26 @@ def test_a_node_that_never_boots_stays_cordoned_and_the_error_lists_fixes(
         assert advice in reason
     assert cluster.fake.cordoned() == ["demo-cp-2"]
     assert (outs["talos_version"], outs["pending"]) == ("v1.13.9", True)
+
+
+@pytest.mark.parametrize(("name", "can_skip"), [("demo-cp-2", False), ("demo-worker-1", True)])
+def test_skipping_a_node_is_advised_only_if_the_upgrade_can_continue(
+    cluster: RunningCluster, name: str, can_skip: bool
+) -> None:
+    cluster.fake.never_boots.add(name)
+    _, reason = _failed_upgrade(cluster, name, **NEW)
+
+    assert (f", or add {name} to rollout.skipNodes" in reason) == can_skip
+
+
+def test_a_retry_advises_waiting_for_the_boot_before_a_reset(cluster: RunningCluster) -> None:
+    cluster.fake.never_boots.add("demo-worker-1")
+    outs, first = _failed_upgrade(cluster, "demo-worker-1", **NEW)
+    new_run()
+    _, second = _failed_upgrade(cluster, "demo-worker-1", outs, **NEW)
+
+    assert "let the boot finish" not in first
+    assert second.index("let the boot finish") < second.index("hcloud server reset")
 
 
 def test_the_boot_menu_is_advised_before_an_erase_also_in_a_retry(cluster: RunningCluster) -> None:
