@@ -25,7 +25,8 @@ class Applications:
     Declares a Kubernetes provider when the program first asks for `options`.
 
     Oxide's own provider would not do: it takes over fields by force, and connects before the nodes
-    are updated.
+    are updated. It also adopts existing objects: a renamed resource would adopt its own object,
+    which Pulumi then deletes under the old name.
     """
 
     cluster_name: str
@@ -52,8 +53,6 @@ class Applications:
             self.scope.name("applications"),
             kubeconfig=kubeconfig.apply(lambda values: with_server(*values)),
             cluster_identifier=identifier,
-            # Objects exist outside the state after a killed update, a refused destroy or a restore.
-            upsert_existing_objects=True,
             # For a later refresh during an outage. See `provider/bootstrap/fail_over`.
             skip_update_unreachable=server.apply(bool),
             opts=self.scope.options(ignore_changes=["clusterIdentifier"]),

@@ -1,5 +1,7 @@
 """`kubernetes_options` and `provider_kubeconfig`, under the mocks that users have."""
 
+from types import SimpleNamespace
+
 import pulumi
 import pulumi_kubernetes as kubernetes
 import pytest
@@ -7,7 +9,9 @@ import pytest
 import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.clients.kubernetes.kubeconfig import credentials
+from oxide_components.components import applications
 from tests.support.composed_cluster import ADMINS, compose, declare_control_plane
+from tests.support.kubeconfigs import RAW
 
 PROVIDER = "pulumi:providers:kubernetes"
 
@@ -48,6 +52,52 @@ def test_the_provider_uses_the_ready_control_plane_instead_of_the_hostname():
 
     assert credentials(stack.outputs["kubeconfig"]).servers[0] == ready
     assert stack.named("c-applications").inputs["kubeconfig"] == stack.outputs["kubeconfig"]
+
+
+def _provider_inputs(**options):
+    def program():
+        kubernetes.core.v1.Namespace("shop", opts=_cluster().kubernetes_options)
+
+    return testing.run(program, **options).named("c-applications").inputs
+
+
+def test_existing_objects_are_adopted_only_with_the_providers_variable(monkeypatch):
+    assert "upsertExistingObjects" not in _provider_inputs()
+
+    monkeypatch.setenv("PULUMI_K8S_UPSERT_EXISTING_OBJECTS", "true")
+    assert _provider_inputs()["upsertExistingObjects"] == "true"
+
+
+@pytest.fixture
+def state(monkeypatch):
+    """The stack's state, in a run that may ask the cluster."""
+    resources = {}
+
+    async def recorded_state():
+        return resources
+
+    monkeypatch.setattr(applications, "is_offline", lambda: False)
+    monkeypatch.setattr(applications, "recorded_state", recorded_state)
+    return resources
+
+
+@pytest.mark.usefixtures("state")
+@pytest.mark.parametrize(("reason", "skips"), [(None, "true"), ("timed out", "false")])
+def test_updates_are_not_skipped_while_no_api_server_is_ready(monkeypatch, reason, skips):
+    api = SimpleNamespace(servers=["https://192.0.2.2:6443"], not_ready_reason=lambda _: reason)
+    monkeypatch.setattr(applications, "KubernetesApi", lambda *_: api)
+    mocks = testing.Mocks({"oxide:index:ApiGate": {"serving": api.servers[0]}})
+
+    assert _provider_inputs(mocks=mocks)["skipUpdateUnreachable"] == skips
+
+
+def test_only_a_provider_of_the_same_cluster_passes_on_its_identifier(state):
+    for cluster in ("other", "c"):
+        kubeconfig = RAW.replace("name: u", f"name: admin@{cluster}")
+        outputs = {"kubeconfig": kubeconfig, "clusterIdentifier": f"id-of-{cluster}"}
+        state[cluster] = {"type": PROVIDER, "outputs": outputs}
+
+    assert _provider_inputs()["clusterIdentifier"] == "id-of-c"
 
 
 def test_options_that_are_read_before_the_cilium_release_are_rejected():
