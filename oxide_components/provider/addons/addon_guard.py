@@ -5,8 +5,8 @@ from typing import Any, NamedTuple
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.common.facts.naming import ENCRYPTION_SECRET
 from oxide_components.errors import OxideError, listed
-from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 
 CLOUD_CONTROLLER = "cloudController"
 CSI = "csi"
@@ -31,9 +31,11 @@ class _Users(NamedTuple):
 
 
 _FREE_VOLUMES = (
-    "Delete their PVCs (kubectl get pvc -A) and wait until the volumes are gone, or keep the "
-    "setting enabled"
+    "Keep the setting enabled. If you no longer need their data, delete their PVCs "
+    "(kubectl get pvc -A), and then any of these PersistentVolumes that is retained"
 )
+
+_PASSPHRASE = {"name": ENCRYPTION_SECRET, "namespace": "kube-system"}
 
 _USERS = {
     CLOUD_CONTROLLER: _Users(
@@ -51,9 +53,9 @@ _USERS = {
     ),
     ENCRYPTION: _Users(
         "PersistentVolume",
-        lambda spec: spec.get("storageClassName") == ENCRYPTED_VOLUMES,
-        f"that would delete the encryption passphrase, so {{count}} of {ENCRYPTED_VOLUMES} could "
-        f"never be decrypted again ({{names}}). {_FREE_VOLUMES}",
+        lambda spec: (spec.get("csi") or {}).get("nodePublishSecretRef") == _PASSPHRASE,
+        "that would delete the encryption passphrase, so {count} could never be decrypted again "
+        f"({{names}}). {_FREE_VOLUMES}",
     ),
 }
 

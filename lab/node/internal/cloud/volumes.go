@@ -143,7 +143,10 @@ func (v *volumes) make(ctx context.Context, claim *corev1.PersistentVolumeClaim)
 			StorageClassName:              class.Name,
 			VolumeMode:                    claim.Spec.VolumeMode,
 			PersistentVolumeSource: corev1.PersistentVolumeSource{
-				CSI: &corev1.CSIPersistentVolumeSource{Driver: driver, VolumeHandle: strconv.FormatInt(volume.ID, 10)},
+				CSI: &corev1.CSIPersistentVolumeSource{
+					Driver: driver, VolumeHandle: strconv.FormatInt(volume.ID, 10),
+					NodePublishSecretRef: publishSecret(class.Parameters),
+				},
 			},
 			NodeAffinity: &corev1.VolumeNodeAffinity{Required: &corev1.NodeSelector{NodeSelectorTerms: []corev1.NodeSelectorTerm{{
 				MatchExpressions: []corev1.NodeSelectorRequirement{{
@@ -157,6 +160,17 @@ func (v *volumes) make(ctx context.Context, claim *corev1.PersistentVolumeClaim)
 	}
 
 	return err
+}
+
+// publishSecret returns the Secret with the passphrase that a StorageClass names, or nil.
+func publishSecret(parameters map[string]string) *corev1.SecretReference {
+	const prefix = "csi.storage.k8s.io/node-publish-secret-"
+
+	if parameters[prefix+"name"] == "" {
+		return nil
+	}
+
+	return &corev1.SecretReference{Name: parameters[prefix+"name"], Namespace: parameters[prefix+"namespace"]}
 }
 
 // location is that of the node on which the pod is to run, as its driver has told; without a node it is the driver's own.

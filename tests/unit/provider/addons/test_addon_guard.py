@@ -11,6 +11,7 @@ from oxide_components.provider.addons.addon_guard import switch_off_refusals
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
 from tests.support.dict_life_cycle import DictLifeCycle
 
+PASSPHRASE = {"name": "hcloud-csi-encryption", "namespace": "kube-system"}
 VOLUME = {
     "metadata": {"name": "pv-1"},
     "spec": {"csi": {"driver": "csi.hetzner.cloud"}},
@@ -18,7 +19,7 @@ VOLUME = {
 ENCRYPTED_VOLUME = {
     "metadata": {"name": "pv-4"},
     "spec": {
-        "csi": {"driver": "csi.hetzner.cloud"},
+        "csi": {"driver": "csi.hetzner.cloud", "nodePublishSecretRef": PASSPHRASE},
         "storageClassName": "hcloud-volumes-encrypted",
     },
 }
@@ -73,10 +74,27 @@ def test_the_encrypted_class_cannot_be_disabled_while_volumes_use_it(cluster: Cl
     (refusal,) = switch_off_refusals(before, ["csi"], "kubeconfig")
 
     assert "oxide:addons.csi.encryptedStorageClass cannot be disabled" in refusal
-    assert "1 PersistentVolume of hcloud-volumes-encrypted" in refusal
+    assert "1 PersistentVolume could never be decrypted" in refusal
     assert "(pv-4)" in refusal
     # Only one reason is reported if the whole driver would be removed.
     assert len(switch_off_refusals(before, [], "kubeconfig")) == 1
+
+
+@pytest.mark.parametrize(
+    ("secret", "is_refused"),
+    [
+        (PASSPHRASE, True),
+        ({**PASSPHRASE, "namespace": "shop"}, False),
+        ({**PASSPHRASE, "name": "own"}, False),
+    ],
+)
+def test_the_passphrase_is_kept_for_a_volume_of_any_class(cluster, secret, is_refused):
+    spec = {"storageClassName": "hcloud-volumes-retain", "csi": {"nodePublishSecretRef": secret}}
+    cluster.lists = {"/api/v1/persistentvolumes": [LOCAL_VOLUME, {**VOLUME, "spec": spec}]}
+
+    refusals = switch_off_refusals(["csi", "csi.encryptedStorageClass"], ["csi"], "kubeconfig")
+
+    assert bool(refusals) == is_refused
 
 
 def test_the_cloud_controller_cannot_be_disabled_while_it_has_load_balancers(
