@@ -37,7 +37,8 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     admitted = survey.cluster.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
     if renders_charts(survey.cluster.deployment):
-        open_it = f"`{OPEN_FIREWALL} --skip-preview`"
+        # Charts fail even a targeted preview. This command includes a refresh.
+        open_it = "`oxide recover`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
         step = f"run {open_it.replace('--target', '--refresh --target')}"

@@ -64,6 +64,8 @@ class Preview:
     The structured data that Oxide's resources logged for `oxide plan` during the preview, by URN.
     See `progress.fact_text`.
     """
+    urns: Collection[str]
+    """All resources that the preview has reached, including components and providers."""
 
     def of(self, kind: str) -> list[Step]:
         """Return the steps of all resources with the given type token."""
@@ -116,7 +118,8 @@ def read(text: str) -> Preview:
             messages.append((urn, text))
             if entry["severity"] == "warning":
                 warnings.add(text)
-    return Preview(steps, refusals, messages, warnings, facts)
+    urns = {entry["urn"] for entry in digest.get("steps") or ()}
+    return Preview(steps, refusals, messages, warnings, facts, urns)
 
 
 def _moves_current(step: Step) -> bool:

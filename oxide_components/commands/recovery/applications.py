@@ -10,12 +10,14 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.kubernetes.kubeconfig import credentials, is_for_cluster
 from oxide_components.clients.pulumi_errors import is_aborted_program, is_unreachable_cluster
-from oxide_components.commands.plan.preview import next_run
+from oxide_components.commands.plan.preview import Preview, next_run
 from oxide_components.commands.state.deployment import apis_of, of_type, resources_of, unwrapped
 from oxide_components.commands.state.stack import PulumiCli, exported, is_confirmed
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError
+
+from .partial_preview import excluded_patterns, partial_plan
 
 _HEALTH_CHECK_TIMEOUT: Final = 30.0
 """Seconds after a repair until the API load balancer forwards to its targets."""
@@ -39,32 +41,34 @@ def provider_errors(deployment: Mapping[str, Any]) -> list[str]:
     return errors
 
 
-def fails_only_at_charts(pulumi: PulumiCli) -> bool:
+def fails_only_at_charts(preview: Preview) -> bool:
     """Return whether the preview fails, but only because a chart cannot reach the cluster."""
-    errors = [error for error in next_run(pulumi).refusals if not is_aborted_program(error)]
+    errors = [error for error in preview.refusals if not is_aborted_program(error)]
     return bool(errors) and all(map(is_unreachable_cluster, errors))
 
 
 def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
-    """Run `pulumi up` after a preview has checked the cluster, and return the exit code."""
+    """Update the stack, in two steps if a chart fails the preview. Return the exit code."""
+    print("Previewing update, to see whether it needs the Kubernetes API", flush=True)
+    preview = next_run(pulumi)
+    if fails_only_at_charts(preview):
+        excludes = excluded_patterns(preview, resources_of(exported(pulumi)))
+        print(partial_plan(preview, excludes), flush=True)
+        if not confirmed and not is_confirmed("up"):
+            return 1
+        # This can fail at the chart after the repair: a provider connects only once in a run.
+        pulumi.show("up", "--yes", "--skip-preview", *(f"--exclude={urn}" for urn in excludes))
+        if pulumi.was_interrupted:
+            return 1
+        _wait_for_providers(exported(pulumi, "--show-secrets"))
     yes = ["--yes"] if confirmed else []
-    if not fails_only_at_charts(pulumi):
-        return pulumi.show("up", *yes)
-    pulumi.show("preview")
-    if pulumi.was_interrupted:
-        return 1
-    print(
-        "The preview stops at the program's charts, which need the Kubernetes API. If the update "
-        "also stops there after it has repaired the cluster, a second update follows.",
-        flush=True,
-    )
-    if not confirmed and not is_confirmed("up"):
-        return 1
-    code = pulumi.show("up", "--yes", "--skip-preview")
-    if code == 0 or pulumi.was_interrupted:
-        return code
-    # A provider checks its connection only once in a run.
-    deployment = exported(pulumi, "--show-secrets")
-    if comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):
-        return pulumi.show("up", *yes)
-    raise OxideError("The charts still cannot reach the Kubernetes API. Run `oxide diagnose`")
+    return pulumi.show("up", *yes)
+
+
+def _wait_for_providers(deployment: Mapping[str, Any]) -> None:
+    if not comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):
+        raise OxideError(
+            "The charts still cannot reach the Kubernetes API. If they have their own provider, "
+            "make them depend on the cluster, and run `oxide recover`. Otherwise run "
+            "`oxide diagnose`"
+        )

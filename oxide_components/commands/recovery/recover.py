@@ -27,7 +27,7 @@ from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
-from oxide_components.commands.state.deployment import apis_of, renders_charts, resources_of
+from oxide_components.commands.state.deployment import apis_of, resources_of
 from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.pending_creates import (
     SAFE_TO_RECREATE,
@@ -138,7 +138,7 @@ def refresh_and_update(pulumi: PulumiCli, deployment: Mapping[str, Any], *, conf
     no_preview = ["--skip-preview"] if confirmed else []
     if code := pulumi.show("refresh", *yes, *no_preview, "--clear-pending-creates", *left_out):
         return code
-    if not is_reachable and renders_charts(deployment):
+    if not is_reachable:
         return update_during_outage(pulumi, confirmed=confirmed)
     # Never skip the preview of this update. It rejects unsafe changes, such as adding control
     # planes while etcd has no quorum.

@@ -9,6 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout
+from oxide_components.commands.plan.preview import next_run
 from oxide_components.commands.recovery.applications import fails_only_at_charts, provider_errors
 from oxide_components.commands.recovery.recover import refresh_and_update
 from oxide_components.commands.state.deployment import renders_charts
@@ -81,7 +82,7 @@ def _require_preview(pulumi: PulumiCli) -> None:
     if pulumi.show("preview") == 0:
         return
     has_charts = renders_charts(exported(pulumi))
-    if not has_charts or pulumi.was_interrupted or not fails_only_at_charts(pulumi):
+    if not has_charts or pulumi.was_interrupted or not fails_only_at_charts(next_run(pulumi)):
         raise OxideError("The preview has failed, so no server was deleted")
 
 

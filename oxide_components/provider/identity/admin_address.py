@@ -105,8 +105,8 @@ def closed_firewall_warning(project: Project, temporary: Sequence[str]) -> str |
             if address := stranger_address([*allowed, *temporary], _fetch):
                 return (
                     f"the firewall does not allow your address {address} yet, and a refresh cannot "
-                    f"change firewall rules. Run `{OPEN_FIREWALL}`, with --skip-preview if your "
-                    "program has charts. Then refresh again"
+                    f"change firewall rules. Run `{OPEN_FIREWALL}`, or `oxide recover` if a chart "
+                    "fails its preview. Then refresh again"
                 )
     return None
 

@@ -1,44 +1,139 @@
 """Repairs while a program's charts cannot reach the cluster."""
 
+import json
 from pathlib import Path
 
 import pytest
 
-from oxide_components.commands.recovery import applications
+from oxide_components.commands.recovery.applications import update_during_outage
 from oxide_components.commands.replace import command
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.engine.command_line import matches_urn, parse_command
 from oxide_components.errors import OxideError
 
 SCRIPT = """#!/bin/sh
-echo "$1" >> calls
+echo "pulumi $*" >> calls
 if [ "$1" = "$INTERRUPTED" ]; then kill -INT $PPID; fi
-case "$*" in *preview*) exit 1 ;; esac
+case "$*" in
+  *"stack export"*) cat state.json ;;
+  *"preview --json"*) cat preview.json; exit 1 ;;
+  preview*) exit 1 ;;
+esac
 """
+
+UNREACHABLE = "error: configured Kubernetes cluster is unreachable"
+STACK = "urn:pulumi:prod::shop::"
+POOL = f"{STACK}oxide:index:Cluster$oxide:index:WorkerPool::worker"
+NODE = f"{STACK}oxide:index:Cluster$oxide:index:WorkerPool$oxide:index:Node::worker-"
+CILIUM = f"{STACK}oxide:index:Cluster$kubernetes:helm.sh/v3:Release::cilium"
+VOLUME = f"{STACK}hcloud:index/volume:Volume::"
+GATEWAY = f"{STACK}hcloud:index/server:Server::gateway"
+NAMESPACE = f"{STACK}kubernetes:core/v1:Namespace::shop"
+CHART = f"{STACK}kubernetes:helm.sh/v4:Chart"
+
+REPAIRED = [POOL, f"{NODE}1", CILIUM, GATEWAY]
+UNREACHED = [f"{NODE}10", f"{VOLUME}precious", f"{CHART}::shop"]
+
+
+def _resource(urn):
+    return {"urn": urn, "type": urn.split("::")[2].split("$")[-1], "custom": urn != POOL}
+
+
+def _write_state(*more):
+    resources = [*map(_resource, REPAIRED + UNREACHED), *more]
+    Path("state.json").write_text(json.dumps({"deployment": {"resources": resources}}))
+
+
+def _write_preview(*errors):
+    reached = [*REPAIRED, NAMESPACE]
+    steps = [{"op": "update", "urn": urn, "newState": _resource(urn)} for urn in reached]
+    diagnostics = [{"severity": "error", "message": error} for error in errors]
+    diagnostics.append({"severity": "info", "urn": f"{NODE}1", "message": "drained, rebooted"})
+    Path("preview.json").write_text(json.dumps({"steps": steps, "diagnostics": diagnostics}))
+
+
+def _updates():
+    calls = map(str.split, Path("calls").read_text().splitlines())
+    return [words for words in calls if words[1] == "up"]
 
 
 @pytest.fixture
 def pulumi(tmp_path, monkeypatch):
-    """A CLI whose preview and first update fail at a chart."""
+    """A CLI whose preview fails at a chart."""
     executable = tmp_path / "pulumi"
     executable.write_text(SCRIPT)
     executable.chmod(0o755)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    for module in (applications, command):
-        monkeypatch.setattr(module, "fails_only_at_charts", lambda _: True)
-        monkeypatch.setattr(module, "exported", lambda *_: {"resources": []})
-    monkeypatch.setattr(command, "renders_charts", lambda _: True)
+    _write_state()
+    _write_preview(UNREACHABLE, "error: resource monitor shut down")
     return PulumiCli(None)
 
 
-@pytest.mark.parametrize(
-    ("interrupted", "updates", "code"), [("", 2, 0), ("up", 1, 1), ("preview", 0, 1)]
-)
-def test_no_update_starts_after_ctrl_c(pulumi, monkeypatch, interrupted, updates, code):
-    monkeypatch.setenv("INTERRUPTED", interrupted)
+def test_the_first_update_changes_only_what_was_listed(pulumi, capsys):
+    assert update_during_outage(pulumi, confirmed=True) == 0
 
-    assert applications.update_during_outage(pulumi, confirmed=True) == code
-    assert Path("calls").read_text().split().count("up") == updates
+    first, second = _updates()
+    excludes = parse_command(first).excludes
+    urns = [*REPAIRED, *UNREACHED, NAMESPACE, f"{VOLUME}renamed"]
+    assert [urn for urn in urns if not matches_urn(excludes, urn)] == REPAIRED
+    assert "--skip-preview" not in second
+    assert not parse_command(second).excludes
+    plan = capsys.readouterr().out
+    assert "update oxide:index:Node worker-1\n" in plan
+    assert "worker-1: drained, rebooted" in plan
+    assert "Namespace" not in plan
+
+
+def test_the_first_update_keeps_the_old_object_of_a_replacement(pulumi):
+    _write_state({**_resource(GATEWAY), "delete": True})
+
+    update_during_outage(pulumi, confirmed=True)
+
+    assert matches_urn(parse_command(_updates()[0]).excludes, GATEWAY)
+
+
+def test_thousands_of_objects_need_one_pattern(pulumi):
+    secrets = [f"{CHART}$kubernetes:core/v1:Secret::shop:{number}" for number in range(5000)]
+    _write_state(*map(_resource, secrets))
+
+    update_during_outage(pulumi, confirmed=True)
+
+    (pattern,) = (urn for urn in parse_command(_updates()[0]).excludes if "Secret" in urn)
+    assert all(matches_urn([pattern], secret) for secret in secrets)
+
+
+def test_a_refusal_beside_the_charts_error_is_not_skipped(pulumi):
+    _write_preview(UNREACHABLE, "error: etcd would lose its quorum")
+
+    update_during_outage(pulumi, confirmed=True)
+
+    (update,) = _updates()
+    assert "--skip-preview" not in update
+    with pytest.raises(OxideError, match="no server was deleted"):
+        command._require_preview(pulumi)
+
+
+def test_no_update_starts_without_consent(pulumi, monkeypatch):
+    monkeypatch.setattr("builtins.input", lambda _: "no")
+
+    assert update_during_outage(pulumi, confirmed=False) == 1
+    assert _updates() == []
+
+
+def test_no_update_starts_after_ctrl_c_in_the_preview(pulumi, monkeypatch):
+    monkeypatch.setenv("INTERRUPTED", "--non-interactive")
+
+    with pytest.raises(KeyboardInterrupt):
+        update_during_outage(pulumi, confirmed=True)
+    assert _updates() == []
+
+
+def test_no_second_update_starts_after_ctrl_c(pulumi, monkeypatch):
+    monkeypatch.setenv("INTERRUPTED", "up")
+
+    assert update_during_outage(pulumi, confirmed=True) == 1
+    assert len(_updates()) == 1
 
 
 def test_ctrl_c_during_the_preview_stops_the_replacement_of_a_server(pulumi, monkeypatch):
