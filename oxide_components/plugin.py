@@ -34,6 +34,7 @@ from .common.process.watchdog import watch_engine
 from .engine.life_cycle import LifeCycles
 from .engine.oxide_version import VERSION
 from .engine.properties import Properties
+from .engine.run import Run
 from .engine.servicer import Servicer
 
 _GRPC_OPTIONS: Final = (
@@ -97,6 +98,13 @@ def check_deletion(props: Properties) -> None:
     unguarded_destroy.check_deletion(props)
 
 
+def check_destroy(provider_urn: str, run: Run) -> None:
+    """Raise if a destroy would be refused later. The import is deferred like the handlers'."""
+    from .provider.teardown import early_refusal
+
+    early_refusal.check_destroy(provider_urn, run)
+
+
 def main(life_cycles: Callable[[], LifeCycles] = load_life_cycles) -> None:
     """Run the plugin's gRPC server until the Pulumi engine exits."""
     parser = argparse.ArgumentParser(prog="pulumi-resource-oxide")
@@ -112,7 +120,9 @@ def main(life_cycles: Callable[[], LifeCycles] = load_life_cycles) -> None:
 
 async def _serve(engine: str, life_cycles: Callable[[], LifeCycles]) -> None:
     server = grpc.aio.server(options=_GRPC_OPTIONS)
-    servicer = Servicer(life_cycles, Components(), engine, update_warnings, check_deletion)
+    servicer = Servicer(
+        life_cycles, Components(), engine, update_warnings, check_deletion, check_destroy
+    )
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

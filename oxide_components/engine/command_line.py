@@ -40,6 +40,8 @@ class EngineCommand:
     excludes: Sequence[str] = ()
     replacements: Sequence[str] = ()
     refreshes: bool = False
+    runs_program: bool = False
+    """Whether a destroy takes the resources' options from the program instead of the state."""
     excludes_protected: bool = False
     ignores_protection: bool = False
     may_use_plan: bool = True
@@ -73,6 +75,8 @@ def parse_command(words: Sequence[str]) -> EngineCommand:
         excludes=arguments.values("exclude"),
         replacements=arguments.values("replace") + arguments.values("target-replace"),
         refreshes=arguments.is_on("refresh"),
+        runs_program=arguments.is_on("run-program")
+        or _is_true(os.getenv("PULUMI_RUN_PROGRAM", "")),
         excludes_protected=arguments.is_on("exclude-protected"),
         ignores_protection=arguments.is_on("ignore-protect"),
         may_use_plan=bool(plans or arguments.is_on("strict") or os.getenv("PULUMI_EXPERIMENTAL")),
@@ -85,6 +89,10 @@ def matches_urn(patterns: Sequence[str], urn: str) -> bool:
         re.fullmatch(re.escape(pattern).replace(r"\*\*", ".*").replace(r"\*", "[^:]*"), urn)
         for pattern in patterns
     )
+
+
+def _is_true(value: str) -> bool:
+    return value.lower() in ("true", "t", "1")
 
 
 class _Arguments:
@@ -110,7 +118,7 @@ class _Arguments:
 
     def is_on(self, name: str) -> bool:
         values = self.values(name)
-        return bool(values) and values[-1].lower() in ("true", "t", "1")
+        return bool(values) and _is_true(values[-1])
 
     def _add_letters(self, letters: str) -> None:
         for index, letter in enumerate(letters):

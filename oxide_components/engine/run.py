@@ -16,6 +16,8 @@ class Run:
     """The provider's token and endpoint. Pulumi starts one plugin process for each provider."""
     has_program: bool = False
     """Whether the program runs: true in a preview or update, false in a destroy or refresh."""
+    is_protected: bool = False
+    """Whether the provider's cluster has the setting `deletionProtection`."""
     _instances: dict[tuple[type, str], Any] = field(default_factory=dict, repr=False)
 
     def shared(self, kind: type[_T], cluster: str = "") -> _T:

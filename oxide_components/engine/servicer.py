@@ -111,16 +111,19 @@ class Servicer(ProviderServicer):
         engine: str,
         update_warnings: Callable[[str, Properties, Properties], Iterable[str]] = lambda *_: (),
         check_deletion: Callable[[Properties], None] = lambda _: None,
+        check_destroy: Callable[[str, Run], None] = lambda *_: None,
     ) -> None:
         """
         Set up the service. `life_cycles` returns the handlers, and may be slow on its first call.
         `engine` is the engine's host and port. `update_warnings` returns the warnings for a
         resource's type, old inputs and new inputs. `check_deletion` raises to stop a deletion.
+        `check_destroy` gets the provider's URN, and raises to stop a destroy before its first step.
         """
         super().__init__(components, [engine], engine)
         self._life_cycles = life_cycles
         self._update_warnings = update_warnings
         self._check_deletion = check_deletion
+        self._check_destroy = check_destroy
         self._version = installed_version(components.version or "")
         self._run = Run()
         self._worded = partial(worded, form="stack")
@@ -143,14 +146,22 @@ class Servicer(ProviderServicer):
         # the provider from the state.
         if problem := downgrade_problem(values.get(RECORDED) or "", self._version):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
-        self._run = Run(account=configured_account(values))
+        self._run = Run(
+            account=configured_account(values), is_protected=bool(values.get(PROTECTED))
+        )
         form: Form = values.get(FORM) or "stack"
         self._worded = partial(worded, form=form)
         word_with(self._worded)
-        if values.get(PROTECTED):
+        if self._run.is_protected:
             explain_protection(form)
         # Load the handlers now. The engine starts other plugins while it waits for this response.
         self._life_cycles()
+        try:
+            await asyncio.to_thread(self._check_destroy, request.urn, self._run)
+        except Exception as error:
+            # Pulumi puts two URNs before the message.
+            message = f"\n{self._message(error, request.urn)}"
+            await context.abort(grpc.StatusCode.FAILED_PRECONDITION, message)
         return proto.ConfigureResponse(
             acceptSecrets=not values.get(FOR_RESOURCES), supportsPreview=True
         )

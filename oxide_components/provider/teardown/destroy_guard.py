@@ -34,7 +34,7 @@ from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork
 from .missing_objects import missing_objects
-from .stack_objects import StackObjects, read_stack_objects, read_stack_state
+from .stack_objects import StackObjects, StackState, read_stack_objects, read_stack_state
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """
@@ -204,6 +204,55 @@ def _is_cluster_missing(project: Project, props: DestroyGuardProps) -> bool:
     return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
 
 
+def destroy_refusal(
+    props: DestroyGuardProps,
+    state: StackState,
+    *,
+    is_forecast: bool = False,
+    will_refresh: bool = False,
+) -> str | None:
+    """Return an error message if anything would block the destroy, or Hetzner is unreachable."""
+    project = Project.of(props.run, props.cluster_name)
+    is_cluster_missing = False
+    try:
+        reasons = obstacles(project, props, is_forecast=is_forecast)
+        if not will_refresh:
+            reasons += missing_objects(project.client, state, [props.urn or ""])
+            is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
+    except OxideError as error:
+        return (
+            f"Nothing was deleted, because a request failed: {error}. Check the connection and "
+            f"the token ({props.run.account.token_setting}), then run the same command again"
+        )
+    if is_cluster_missing:
+        return (
+            f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
+            "belong to a different project. Nothing was deleted. Check "
+            f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
+            f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
+            "command again"
+        )
+    if not reasons:
+        return None
+    # Put the reasons first, because terminals may cut off the end.
+    end = (
+        "Nothing was deleted, because the destroy would have failed halfway. Fix the "
+        "problems above, then run the same command again"
+    )
+    return "\n  ".join([*reasons, end])
+
+
+def with_state_advice(refusal: str, state: StackState, guard_urn: str) -> str:
+    """Add the way back for a program's Kubernetes objects, which Pulumi may have dropped."""
+    types = {resource["type"] for resource in state.unguarded_by(guard_urn)}
+    if state.resources and naming.KUBERNETES_PROVIDER not in types:
+        return refusal
+    return (
+        f"{refusal}\n  If Pulumi lists objects with `kubernetes_options` as deleted, they have only "
+        "left the state. To keep the cluster, see docs/troubleshooting.md#adopting-existing-objects"
+    )
+
+
 class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
     """
     Checks whether a destroy can succeed.
@@ -222,8 +271,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         """
         In `pulumi refresh`, log everything that would block a destroy.
 
-        This is done here because the preview of `pulumi destroy` never calls the resource provider,
-        and so cannot report these problems.
+        This is done here because the preview of `pulumi destroy` never calls `delete`.
         """
         # A refresh must succeed even if the cluster is down.
         with suppress(OxideError):
@@ -236,34 +284,9 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:
-        """Raise if anything would block the destroy, or if Hetzner is unreachable."""
-        project = Project.of(props.run, props.cluster_name)
-        try:
-            reasons = obstacles(project, props)
-            reasons += missing_objects(
-                project.client, read_stack_state(props.urn), [props.urn or ""]
-            )
-            is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
-        except OxideError as error:
-            raise OxideError(
-                f"Nothing was deleted, because a request failed: {error}. Check the connection and "
-                f"the token ({props.run.account.token_setting}), then run the same command again"
-            ) from None
-        if is_cluster_missing:
-            raise OxideError(
-                f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
-                "belong to a different project. Nothing was deleted. Check "
-                f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
-                f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
-                "command again"
-            )
-        if reasons:
-            # Put the reasons first, because terminals may cut off the end.
-            end = (
-                "Nothing was deleted, because the destroy would have failed halfway. Fix the "
-                "problems above, then run the same command again"
-            )
-            raise OxideError("\n  ".join([*reasons, end]))
+        state = read_stack_state(props.urn)
+        if refusal := destroy_refusal(props, state):
+            raise OxideError(with_state_advice(refusal, state, props.urn or ""))
 
 
 class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):

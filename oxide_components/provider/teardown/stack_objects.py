@@ -17,7 +17,12 @@ from oxide_components.engine.command_line import (
     EngineCommand,
     engine_command,
 )
-from oxide_components.engine.deletion_scope import DeletionScope, StateResource, deletion_scope
+from oxide_components.engine.deletion_scope import (
+    DeletionScope,
+    StateResource,
+    deletion_scope,
+    with_dependencies,
+)
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 _TIMEOUT: Final = 60.0
@@ -57,6 +62,11 @@ class StackState:
     def calls_provider(self, resource: StateResource) -> bool:
         """Return whether Pulumi asks the resource's provider to delete it."""
         return self.scope.deletes(resource) and resource.get("deletedWith") not in self.scope.urns
+
+    def unguarded_by(self, urn: str) -> list[StateResource]:
+        """Return what the run deletes even if the deletion of `urn` fails."""
+        urns = self.scope.urns - with_dependencies([urn], self.resources)
+        return [resource for resource in self.resources if resource["urn"] in urns]
 
 
 def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackObjects:

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from lab import procfs
+from tests.lab.helpers.applications import application_urns, declare_applications
 from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 
 
@@ -178,7 +179,9 @@ def test_a_failing_server_is_an_error_without_traceback_and_the_next_up_resumes(
 def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: Stack) -> None:
     advice = "`pulumi config set deletionProtection false && pulumi up`"
     stack.set("deletionProtection", "true")
+    declare_applications(stack)
     assert advice not in stack.up().text
+    applications = application_urns(stack)
     before = stack.cloud_objects()
     planned = stack.run("destroy", "--yes")
     # As Pulumi's Automation API does it.
@@ -188,6 +191,8 @@ def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: 
     assert unplanned.code != 0
     assert advice in planned.text
     assert advice in unplanned.text
+    assert len(applications) == 6
+    assert application_urns(stack) == applications
     assert stack.cloud_objects() == before
     assert stack.ready_nodes() == ["faulty-cp-1"]
     stack.set("deletionProtection", "false")

@@ -1,0 +1,79 @@
+"""
+Refuses a destroy before its first step, if the stack has more resources than the cluster.
+
+`DestroyGuard` holds back only what it depends on. Before Pulumi reaches it, the program's own
+resources are deleted, or dropped from the state if they have `deleted_with`. The provider's
+`Configure` comes earlier, although older versions of Pulumi do not wait for its result.
+"""
+
+import json
+import shlex
+
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
+from oxide_components.engine.command_line import EngineCommand, engine_command
+from oxide_components.engine.deletion_scope import StateResource
+from oxide_components.engine.properties import load
+from oxide_components.engine.run import Run
+from oxide_components.errors import OxideError
+
+from .destroy_guard import DestroyGuard, DestroyGuardProps, destroy_refusal, with_state_advice
+from .stack_objects import StackState, read_stack_state
+
+
+def check_destroy(provider_urn: str, run: Run) -> None:
+    command = engine_command()
+    if command.operation != "destroy":
+        return
+    state = read_stack_state(provider_urn)
+    guard = _deleted_guard(state, provider_urn)
+    if guard is None:
+        return
+    # Components and providers have no provider, and their deletion loses nothing.
+    if not any(resource.get("provider") for resource in state.unguarded_by(guard["urn"])):
+        return
+    refusal = _protection_refusal(command, state, guard, run)
+    if not refusal and (props := _readable_props(guard, run)):
+        refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=command.refreshes)
+    if refusal:
+        raise OxideError(with_state_advice(refusal, state, guard["urn"]))
+
+
+def _deleted_guard(state: StackState, provider_urn: str) -> StateResource | None:
+    for resource in state.resources:
+        is_own = resource.get("provider", "").startswith(f"{provider_urn}::")
+        if is_own and resource["type"] == DestroyGuard.type_token:
+            # If `--exclude` keeps the guard's component, Pulumi may keep the guard too.
+            is_certain = state.scope.is_certain or resource.get("parent") in state.scope.urns
+            return resource if is_certain and resource["urn"] in state.scope.urns else None
+    return None
+
+
+def _protection_refusal(
+    command: EngineCommand, state: StackState, guard: StateResource, run: Run
+) -> str | None:
+    if command.ignores_protection:
+        return None
+    if run.is_protected and (guard.get("protect") or command.runs_program):
+        return (
+            "Nothing was deleted, because the cluster has deletion protection. To disable it, set "
+            "deletionProtection to false and run `pulumi up`"
+        )
+    protected = [
+        resource["urn"]
+        for resource in state.resources
+        if resource.get("protect") and resource["urn"] in state.scope.urns
+    ]
+    if not protected or command.runs_program:
+        return None
+    return (
+        "Nothing was deleted, because the stack has protected resources. To let a destroy delete "
+        f"them and their data, run `pulumi state unprotect {shlex.join(protected)}`"
+    )
+
+
+def _readable_props(guard: StateResource, run: Run) -> DestroyGuardProps | None:
+    """Return None if the checks need a value that the exported state has only encrypted."""
+    values = {**guard.get("outputs", {}), **guard["inputs"], "history": ""}
+    if any(signature in json.dumps(values) for signature in SECRET_SIGNATURE):
+        return None
+    return load(DestroyGuardProps, {**values, "urn": guard["urn"], "run": run})

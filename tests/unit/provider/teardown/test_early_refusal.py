@@ -1,0 +1,150 @@
+"""A destroy is refused before its first step if the program has its own resources."""
+
+import json
+
+import pytest
+
+from lab.hetzner.settings import Settings
+from lab.hetzner.testing import TOKEN, running
+from oxide_components.clients.hetzner import api
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
+from oxide_components.engine.run import Run
+from oxide_components.errors import OxideError
+from oxide_components.plugin import check_destroy
+from tests.support.engine_command import set_engine_command
+from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
+
+ENCRYPTED = {**SECRET_SIGNATURE, "ciphertext": "v1:abc"}
+
+
+class Stack:
+    """A cluster with one server, and a Namespace."""
+
+    def __init__(self, root, directory, monkeypatch):
+        self.cloud = client(root)
+        self.network = new_network(self.cloud, "10.0.0.0/24")
+        self.server = new_server(
+            self.cloud, "lab-cp-1", networks=[self.network], labels={"cluster": "lab"}
+        )
+        self.run = Run(account=Account(token=TOKEN, endpoint=f"{root}/v1"))
+        self.resources = []
+        self.add("cluster", "oxide:index:Cluster", provider="")
+        self.add("oxide", "pulumi:providers:oxide", provider="")
+        self.add("network", api.NETWORK, id=str(self.network.id), outputs={"name": "lab"})
+        inputs = {
+            "cluster_name": "lab",
+            "network_id": str(self.network.id),
+            "subnets": ["10.0.0.0/24"],
+            "pools": ["cp"],
+            "stack": "shop.prod",
+            "history": ENCRYPTED,
+        }
+        self.guard = self.add("guard", "oxide:index:DestroyGuard", inputs=inputs, parent="cluster")
+        self.guard.update(provider="oxide::1", dependencies=["network"])
+        self.add("inside", "pulumi:providers:kubernetes", provider="")
+        self.namespace = self.add("shop", "kubernetes:core/v1:Namespace", dependencies=["guard"])
+        self._executable = directory / "pulumi"
+        self._monkeypatch = monkeypatch
+
+    def add(self, urn, type_token, **fields):
+        resource = {"urn": urn, "type": type_token, "provider": "hcloud::1", **fields}
+        self.resources.append(resource)
+        return resource
+
+    def protect_cluster(self):
+        self.run.is_protected = True
+        self.guard["protect"] = True
+
+    def refusal(self, command="destroy"):
+        state = json.dumps({"deployment": {"resources": self.resources}})
+        self._executable.write_text(f"#!/bin/sh\necho '{state}'\n")
+        self._executable.chmod(0o755)
+        set_engine_command(self._monkeypatch, [str(self._executable), *command.split()])
+        try:
+            check_destroy("oxide", self.run)
+        except OxideError as error:
+            return str(error)
+        return ""
+
+
+@pytest.fixture
+def stack(tmp_path, monkeypatch):
+    with running(Settings(token=TOKEN, action_seconds=0)) as root:
+        yield Stack(root, tmp_path, monkeypatch)
+
+
+def test_deletion_protection_refuses_only_a_destroy_of_the_cluster(stack):
+    stack.protect_cluster()
+    stack.add("address", api.PRIMARY_IP)
+    stack.add("child", api.PRIMARY_IP, parent="cluster")
+
+    for options in ("", "--exclude address", "--target cluster --target-dependents"):
+        assert "has deletion protection" in stack.refusal(f"destroy {options}")
+    for options in ("--target shop", "--exclude-protected", "--ignore-protect", "--exclude child"):
+        assert stack.refusal(f"destroy {options}") == ""
+    assert stack.refusal("up") == ""
+
+
+def test_a_cluster_that_was_unprotected_in_the_state_is_destroyed(stack):
+    stack.run.is_protected = True
+
+    assert stack.refusal() == ""
+    assert "has deletion protection" in stack.refusal("destroy --run-program")
+
+
+def test_the_program_can_unprotect_the_cluster_during_the_destroy(stack):
+    stack.guard["protect"] = True
+
+    assert stack.refusal("destroy --run-program") == ""
+
+
+def test_a_protected_resource_of_the_program_refuses_the_destroy(stack):
+    stack.add("my data", "hcloud:index/volume:Volume", protect=True)
+
+    assert "`pulumi state unprotect 'my data'`" in stack.refusal()
+    assert stack.refusal("destroy --exclude-protected") == ""
+
+
+def test_an_obstacle_refuses_the_destroy_and_names_the_way_back(stack):
+    wait_for_actions(stack.server.change_protection(delete=True, rebuild=True))
+
+    assert "protected against deletion" in stack.refusal()
+    assert "#adopting-existing-objects" in stack.refusal("destroy --refresh")
+
+
+def test_a_server_that_the_destroy_deletes_is_no_obstacle(stack):
+    bastion = new_server(stack.cloud, "bastion", networks=[stack.network], labels={})
+    assert "bastion" in stack.refusal()
+
+    stack.add("bastion", api.SERVER, id=str(bastion.id))
+    assert stack.refusal("destroy --exclude-protected") == ""
+
+
+def test_a_missing_object_is_no_obstacle_before_a_refresh(stack):
+    firewall = {"urn": "firewall", "type": api.FIREWALL, "provider": "hcloud::1", "id": "404"}
+    stack.resources.insert(0, firewall)
+    stack.guard["dependencies"].append("firewall")
+
+    assert "no longer has the firewall" in stack.refusal()
+    assert stack.refusal("destroy --refresh") == ""
+
+
+def test_a_cluster_alone_is_left_to_its_guard(stack):
+    stack.protect_cluster()
+    stack.resources.remove(stack.namespace)
+
+    assert stack.refusal() == ""
+
+
+def test_another_clusters_guard_is_left_to_its_provider(stack):
+    stack.protect_cluster()
+    stack.guard["provider"] = "oxide-2::1"
+
+    assert stack.refusal() == ""
+
+
+def test_a_secret_network_id_is_left_to_the_guard(stack):
+    stack.guard["inputs"]["network_id"] = ENCRYPTED
+
+    assert stack.refusal() == ""
