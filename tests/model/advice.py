@@ -26,6 +26,8 @@ _NOT_FOLLOWED = (
     r"talosctl -n \S+ rollback",
     # The model has no firewall, so tests/lab/programs/test_ci_jobs.py covers it instead.
     r"oxide firewall open",
+    # The model's program has no applications, so soak_applications.py covers it instead.
+    r"pulumi up --target '\*\*::NAME'",
     # It deletes the cluster, so tests/lab/lifecycle/test_destroy.py covers it instead.
     r"pulumi destroy|pulumi state unprotect --all",
 )

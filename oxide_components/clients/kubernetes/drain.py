@@ -24,6 +24,8 @@ _FINISHED = frozenset({"Succeeded", "Failed"})
 _ENDING = "is terminating"
 _FIX = (
     "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
+    "If this program declares them, deploy that change first: `pulumi up --target '**::NAME'`, "
+    "with the name of the resource. "
     "If pods need longer to stop, increase rollout.drainTimeout"
 )
 

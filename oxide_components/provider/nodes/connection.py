@@ -18,7 +18,10 @@ from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
 
 RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
-DESTROY = "delete the cluster: run `pulumi state unprotect --all`, then `pulumi destroy`"
+DESTROY = (
+    "delete everything in this stack, including protected volumes and other clusters: run "
+    "`pulumi state unprotect --all`, then `pulumi destroy`"
+)
 """Advice for a cluster that has never started."""
 NEVER_UP = f"If the cluster has never started, either restore the previous node count or {DESTROY}"
 
