@@ -43,7 +43,11 @@ PRINTED_BY_OTHERS = {
         "no cached repo found",
     ],
     "pip": ["requires a different Python"],
-    "Helm": ["pending-upgrade"],
+    "Helm": [
+        "pending-upgrade",
+        "cannot re-use a name",
+        "another operation (install/upgrade/rollback) is in progress",
+    ],
     "Hetzner's API": [
         "resource_limit_exceeded",
         "resource_unavailable",
@@ -69,6 +73,8 @@ PRINTED_BY_OTHERS = {
     "Kubernetes": [
         "localhost:8080 was refused",
         "Unauthorized",
+        "already exists",
+        'conflict with "pulumi-kubernetes',
         "Kubelet stopped posting node status",
         "CrashLoopBackOff",
         "DiskPressure",

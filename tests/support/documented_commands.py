@@ -72,6 +72,8 @@ NOT_RUN = {
     r"pulumi refresh --target '\*\*hcloud:index/\*": "soak_lost_servers.py::test_the_advised_refresh_unblocks_the_destroy_of_an_old_releases_stack",
     r"pulumi refresh --target": "test_restore.py::test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot",
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
+    r"pulumi up --target '\*\*::NAME'": "soak_applications.py::test_the_advised_replica_unblocks_a_drain",
+    r"PULUMI_K8S_UPSERT|kubectl .* owner=helm": "soak_applications.py::test_a_killed_creation_is_adopted",
     r"helm repo update": "the lab's Helm has no repositories",
     r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",
     r"helm .* rollback ": "test_interruptions.py::test_helm_can_roll_back_to_the_previous_revision",
