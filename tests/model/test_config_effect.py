@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.controller_log import KUBELET, TYPO, attempt
+from tests.support.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
 
 from .desired_settings import ClusterSpec
 from .fake_talosctl import FakeTalosctl
@@ -13,6 +13,7 @@ from .small_clusters import started
 GOOD = ClusterSpec()
 CHANGED = replace(GOOD, api_argument=1)
 AUDIT = "k8s.RenderConfigsStaticPodController"
+REGISTRIES = "files.CRIConfigController"
 BACK_OFF = 60
 
 
@@ -89,3 +90,32 @@ def test_a_transient_controller_error_is_not_reported(life, errors):
 
     assert life.up(CHANGED).ok
     assert TYPO not in str(life.messages)
+
+
+def test_a_new_invalid_mirror_stops_the_update(life, errors):
+    errors[REGISTRIES] = lambda is_changed: NO_SCHEME if is_changed else None
+
+    assert NO_SCHEME in life.up(CHANGED).failures["cluster-cp-1"]
+    assert life.up(GOOD).ok
+
+
+@pytest.mark.parametrize("settings", [CHANGED, replace(GOOD, talos=1)])
+def test_an_existing_invalid_mirror_only_warns(life, errors, settings):
+    errors[REGISTRIES] = lambda _: NO_SCHEME
+
+    assert life.up(settings).ok
+    assert NO_SCHEME in str(life.messages)
+
+
+def test_a_download_that_fails_differently_each_time_only_warns(life, errors):
+    errors["k8s.ExtraManifestController"] = lambda _: f"error downloading at {life.world.now}"
+
+    assert life.up(CHANGED).ok
+    assert "error downloading" in str(life.messages)
+
+
+def test_a_log_in_an_unknown_format_warns_and_does_not_block_an_upgrade(life, monkeypatch):
+    monkeypatch.setattr(FakeTalosctl, "controller_log", lambda *_: JSON_LINE)
+
+    assert life.up(replace(GOOD, talos=1)).ok
+    assert "unknown format" in str(life.messages)

@@ -4,6 +4,9 @@ import json
 
 KUBELET = "k8s.KubeletSpecController"
 TYPO = 'strict decoding error: unknown field "maxPod"'
+NO_SCHEME = "error parsing endpoint: first path segment in URL cannot contain colon"
+JSON_LINE = '10.0.0.11: {"level":"error","msg":"controller failed"}'
+"""A format that no supported Talos writes."""
 
 
 def attempt(controller, error=None, *, time=0, back_off="1m2.5s", address="10.0.0.11"):

@@ -16,15 +16,25 @@ from typing import Final
 from oxide_components.errors import OxideError
 
 from .node_api import TalosNode
+from .talosctl import TalosError
 
 LOG: Final = "controller-runtime"
 
 FIX: Final = "correct or revert the config patch"
 
+UNKNOWN_FORMAT: Final = (
+    "Talos' controller log has an unknown format, so Oxide cannot tell whether all patches work"
+)
+
+# The second word is the level, which Talos 1.13 colours.
 _EVENT: Final = re.compile(
-    r"(\S+) (?:ERROR|DEBUG) (?:controller (?:failed|starting)|restarting controller in (\S+)) (\{.*\})"
+    r"(\S+) \S+ (?:controller (?:failed|starting)|restarting controller in (\S+)) (\{.*\})"
 )
 _LONGEST: Final = 400
+
+
+class LogFormatError(TalosError):
+    """A controller log has lines, but none that Oxide understands."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +44,14 @@ class Section:
     """A regular expression."""
     keys: tuple[str, ...]
     """The prefixes of its machine config keys."""
+    errors: str = ""
+    """A regular expression, for controllers that can also fail with a correct config."""
     is_needed_at_boot: bool = False
+    stops_change: bool = False
+    """Whether a newly applied mistake stops the update, although the node could boot with it."""
+
+    def matches(self, controller: str, error: str) -> bool:
+        return bool(re.match(self.controllers, controller) and re.search(self.errors, error))
 
 
 _SECTIONS: Final = (
@@ -46,6 +63,26 @@ _SECTIONS: Final = (
         "k8s.(RenderConfigsStaticPod|ControlPlane)",
         ("cluster", "Kube"),
         is_needed_at_boot=True,
+    ),
+    Section(
+        "the kubelet's config",
+        "k8s.KubeletService",
+        ("machine.kubelet",),
+        errors="configuration from unstructured",
+        is_needed_at_boot=True,
+    ),
+    Section(
+        "the registry config",
+        "files.CRI(Registry)?Config",
+        ("machine.registries", "Registry"),
+        errors="error parsing endpoint|wildcard host TLS",
+        stops_change=True,
+    ),
+    Section("containerd's config", "files.CRI", ("CRI",), errors="error (merging|unmarshaling)"),
+    Section(
+        "a manifest",
+        "k8s.ExtraManifest",
+        ("cluster.inlineManifests", "cluster.extraManifest", "KubeInline", "KubeExternal"),
     ),
     Section("a kernel parameter", "runtime.KernelParamSpec", ("machine.sys", "Sys")),
     Section("a kernel module", "runtime.KernelModuleSpec", ("machine.kernel", "KernelModule")),
@@ -68,6 +105,11 @@ class Failure:
         """Tells a node's few failures apart, and is too short to reveal a quoted value."""
         return hashlib.sha256(self.error.encode()).hexdigest()[:4]
 
+    @property
+    def identity(self) -> str:
+        """Recognizes the failure in a later attempt. The error of a download can vary."""
+        return self.error if self.section.is_needed_at_boot else self.section.title
+
     def concerns(self, keys: Iterable[str]) -> bool:
         return any(key.startswith(self.section.keys) for key in keys)
 
@@ -77,7 +119,16 @@ class Failure:
         return f"Talos cannot apply {self.section.title}{risk}: {reason}"
 
 
+def _is_understood(log: str) -> bool:
+    if "controller failed" in log:
+        return bool(_EVENT.search(log))
+    # The end of a healthy node's log need not have an event.
+    return ' {"component": ' in log or not log.strip()
+
+
 def failures_in(log: str) -> list[Failure]:
+    if not _is_understood(log):
+        raise LogFormatError(UNKNOWN_FORMAT)
     failures: dict[str, Failure] = {}
     for time, back_off, text in _EVENT.findall(log):
         try:
@@ -86,8 +137,9 @@ def failures_in(log: str) -> list[Failure]:
             continue
         controller = fields.get("controller", "")
         last = failures.pop(controller, None)
-        section = next((part for part in _SECTIONS if re.match(part.controllers, controller)), None)
-        if section and (error := fields.get("error")):
+        error = fields.get("error", "")
+        section = next((part for part in _SECTIONS if part.matches(controller, error)), None)
+        if section and error:
             failures[controller] = Failure(section=section, error=error, time=time)
         elif last and back_off:
             # The back-off starts at half a second, and grows with each failure in a row.
@@ -112,14 +164,20 @@ class FailureWatch:
         self._node = node
         self._first_times = {} if first_times is None else first_times
         self.failures: list[Failure] = []
+        self.has_unknown_format = False
 
     def poll(self) -> None:
-        self.failures = failures_of(self._node)
+        try:
+            self.failures = failures_of(self._node)
+        except LogFormatError:
+            # Waiting would not help, and would block the rollback to a known Talos.
+            self.failures = []
+            self.has_unknown_format = True
         for failure in self.failures:
-            self._first_times.setdefault(failure.error, failure.time)
+            self._first_times.setdefault(failure.identity, failure.time)
 
     def is_lasting(self, failure: Failure) -> bool:
-        return failure.is_repeated and failure.time != self._first_times[failure.error]
+        return failure.is_repeated and failure.time != self._first_times[failure.identity]
 
     def message(self, failure: Failure) -> str:
         return f"{self._node.name}: {failure.problem(self._node)}; {FIX}"

@@ -3,9 +3,10 @@
 import time
 from contextlib import suppress
 
-from oxide_components.clients.talos.controllers import Failure, FailureWatch
+from oxide_components.clients.talos.controllers import UNKNOWN_FORMAT, Failure, FailureWatch
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.process.progress import log_warning
+from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.polling import wait_for
 from oxide_components.provider.nodes.steps import config_changes
 
@@ -38,10 +39,19 @@ class ConfigEffect(FailureWatch):
                 time.sleep(machine_config.SETTLE)
 
     def refuse_caused(self) -> None:
-        self.refuse_lasting(filter(self._is_caused, self.failures))
+        caused = list(filter(self._is_caused, self.failures))
+        self.refuse_lasting(caused)
+        # After a boot, an old mistake looks like a new one.
+        if not self._managed.view.was_configured_in_this_boot:
+            return
+        for failure in caused:
+            if failure.section.stops_change and self.is_lasting(failure):
+                raise OxideError(self.message(failure))
 
     def report(self) -> None:
         self.refuse_caused()
+        if self.has_unknown_format:
+            log_warning(self._managed.urn, f"{self._managed.name}: {UNKNOWN_FORMAT}")
         for failure in self.failures:
             log_warning(self._managed.urn, self.message(failure))
 
