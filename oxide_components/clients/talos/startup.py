@@ -50,8 +50,17 @@ def running_api_server(node: TalosNode) -> str:
 
 
 def _containers(node: TalosNode) -> list[tuple[str, str, str]]:
-    # Use --kubernetes, because talosctl 1.13 has no --namespace flag.
-    return _CONTAINER.findall(node.ask("containers", "--kubernetes"))
+    return _CONTAINER.findall(_ask_about_pods(node, "containers"))
+
+
+def _ask_about_pods(node: TalosNode, command: str, *args: str) -> str:
+    # talosctl 1.13 has no --namespace flag, and 1.14 deprecates --kubernetes.
+    try:
+        return node.ask(command, "--kubernetes", *args)
+    except TalosError as error:
+        if "unknown flag: --kubernetes" not in error.output:
+            raise
+    return node.ask(command, "--namespace=cri", *args)
 
 
 def stopped_component(node: TalosNode) -> str:
@@ -60,7 +69,7 @@ def stopped_component(node: TalosNode) -> str:
     for component in _COMPONENTS:
         states = {state: id_ for id_, name, state in containers if name == component}
         if "EXITED" in states and "RUNNING" not in states:
-            log = node.ask("logs", "--kubernetes", "--tail=200", states["EXITED"])
+            log = _ask_about_pods(node, "logs", "--tail=200", states["EXITED"])
             # Remove config values from the error: it may quote a flag that comes from a secret
             # patch.
             error = without_values(_last_error(log), go_yaml.values(node.config()))

@@ -160,3 +160,14 @@ def test_a_config_that_talos_cannot_apply_is_named_without_its_values(talos: Ans
     node = TalosNode(talosctl, NODE.name, NODE.private_address, [NODE])
 
     assert "invalid duration [secret]; correct" in startup_obstacle(node, is_control_plane=True)
+
+
+def test_a_crash_is_found_by_a_talosctl_without_the_kubernetes_flag(
+    talos: Answers, tmp_path: Path
+) -> None:
+    talosctl = talos(CRASHING)
+    script = tmp_path / "talosctl"
+    rejection = 'if "--kubernetes" in sys.argv: sys.exit("unknown flag: --kubernetes\\nUsage:")\n'
+    script.write_text(script.read_text().replace("words =", f"{rejection}words ="))
+
+    assert _obstacle(talosctl).startswith("kube-apiserver exits on demo-cp-1")
