@@ -27,6 +27,7 @@ KUBERNETES = "1.36.8"
 NOT_READY = [{"type": "Ready", "status": "Unknown", "message": "no status"}]
 NAMES = ["demo-cp-1", "demo-cp-2", "demo-cp-3", "demo-worker-1", "demo-worker-2"]
 SECRETS: Any = FACTS["machine_secrets"]
+PROVIDER = "urn:pulumi:s::p::oxide:index:Cluster$pulumi:providers:kubernetes::demo-kubernetes::1"
 
 _CILIUM = """
 apiVersion: apps/v1
@@ -106,6 +107,8 @@ class SurveyedCluster:
         urn = f"urn:pulumi:s::p::oxide:index:Cluster${kind}::{name}"
         values = {"cluster_name": "demo", **values}
         self.resources.append({"urn": urn, "type": kind, "inputs": values, "outputs": values})
+        if kind.startswith("kubernetes:"):
+            self.resources[-1]["provider"] = PROVIDER
         return values
 
     def add_server(self, name: str, server_type: str = "cx33", **labels: str) -> Any:
@@ -217,11 +220,12 @@ class SurveyedCluster:
 
         failed = {"etcd", "kubelet"} & machine.keys()
         services = machine.get("services")
+        log = output(*machine.get("controller_log", ()))
         return {
             "etcd": failure("no such file") if "etcd" in failed else _etcd_status(address, machine),
             **{f"service {name}": _service("Failed", machine[name]) for name in failed},
             "service": output(*services) if services else _service("Running", "ok"),
-            "logs controller-runtime": output(*machine.get("controller_log", ())),
+            "logs controller-runtime": HANG if machine.get("log_hangs") else log,
             "containers": output(*machine.get("containers", [_API_SERVER])),
             "get machinestatus": resources({"spec": {"stage": machine.get("stage", "running")}}),
             "get volumestatus": resources(*machine.get("volumes", ())),

@@ -10,7 +10,7 @@ from typing import Any
 
 from oxide_components.common.facts.nodes import Endpoint
 
-from .controllers import LOG, Failure, failures_in
+from .controllers import LOG, UNKNOWN_FORMAT, Failure, LogFormatError, failures_in
 from .node_api import schematic_in
 from .talosctl import Talosctl, TalosError
 from .volume_status import VolumeStatus, volume_of
@@ -70,7 +70,10 @@ class TalosNodes:
         lines: dict[str, list[str]] = {}
         for line in log.splitlines():
             lines.setdefault(line.partition(": ")[0], []).append(line)
-        return {address: failures_in("\n".join(own)) for address, own in lines.items()}
+        addresses = lines.keys() & self._addresses
+        if log.strip() and not addresses:
+            raise LogFormatError(UNKNOWN_FORMAT)
+        return {address: failures_in("\n".join(lines[address])) for address in addresses}
 
     def _get(self, *resource: str) -> list[dict[str, Any]]:
         nodes = ",".join(self._addresses)

@@ -275,7 +275,7 @@ def _unchecked(survey: Survey) -> list[Finding]:
             topic,
             f"could not be checked: {reason}",
             "check again",
-            Severity.WARNING if topic == Topic.PRICES else Severity.UNKNOWN,
+            Severity.WARNING if topic in (Topic.PRICES, Topic.LOGS) else Severity.UNKNOWN,
         )
         for topic, reason in survey.unknown.items()
     ]

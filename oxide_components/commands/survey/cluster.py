@@ -20,7 +20,9 @@ from oxide_components.clients.kubernetes.helm_history import incomplete_releases
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.controllers import LogFormatError
 from oxide_components.clients.talos.etcd import MemberStatus
+from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, RecordedNode
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.identity.admin_address import stranger_address
@@ -32,7 +34,7 @@ from oxide_components.settings.catalogue import Catalogue
 from . import verify_leftovers
 from .deadlines import TimedApi, TimedTalosctl
 from .hetzner import Servers, prices_of, servers_of
-from .nodes import NodeReport, NodeSurvey, check_health
+from .nodes import NodeReport, NodeSurvey, check_health, check_logs
 from .workloads import Backups, Component, backups_of, components_of, is_settling, uncertified_nodes
 
 _T = TypeVar("_T")
@@ -59,6 +61,7 @@ class Topic(StrEnum):
     NODES = "node health"
     ETCD = "etcd"
     DRIFT = "versions and machine configs"
+    LOGS = "Talos logs"
     COMPONENTS = "Cilium and add-ons"
     BUDGETS = "PodDisruptionBudgets"
     BACKUPS = "backups"
@@ -99,6 +102,8 @@ class Survey:
         self.verify_leftovers: list[str] = []
         self._conditions = cluster.wait_conditions
         self.topics = [topic for topic in Topic if topic != Topic.CONDITIONS or self._conditions]
+        # The logs belong to the check of machine configs, and are named only if they are missing.
+        self.topics.remove(Topic.LOGS)
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
         """This machine's IP address, if the cluster is unreachable and no firewall allows it."""
@@ -209,6 +214,18 @@ class Survey:
             self.unknown[Topic.API] = "no control plane answers"
             self._look_up_address()
         self._note_unknown_nodes()
+        self._ask_logs()
+
+    def _ask_logs(self) -> None:
+        """Read the logs last, because they are large and could use up the other checks' time."""
+        talosconfig = self.cluster.outputs["talosconfig"]
+        try:
+            with TimedTalosctl(talosconfig, self._timeout + _AFTER_ANSWER) as talosctl:
+                check_logs(self.nodes, talosctl, self.cluster.control_planes)
+        except LogFormatError as error:
+            self.unknown.setdefault(Topic.NODES, str(error))
+        except TalosError as error:
+            self.unknown[Topic.LOGS] = str(error)
 
     def _left(self) -> float:
         return self._start + self._timeout + _AFTER_ANSWER - time.monotonic()

@@ -11,7 +11,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.boot import RUNNING, UnfinishedBoot, explain_stage
-from oxide_components.clients.talos.controllers import Failure, Section
+from oxide_components.clients.talos.controllers import Section
 from oxide_components.clients.talos.many_nodes import TalosNodes
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import stopped_component
@@ -174,11 +174,6 @@ class NodeSurvey:
 
         _each(note, group)
 
-    def _note_failures(self, report: NodeReport, failures: Sequence[Failure]) -> None:
-        machine = TalosNode(self.patient, report.name, report.address, self.control_planes)
-        repeated = [failure for failure in failures if failure.is_repeated]
-        report.config_problems = {failure.section: failure.problem(machine) for failure in repeated}
-
     def _read(self, group: Sequence[NodeReport], first: Talosctl) -> None:
         addresses = [report.address for report in group]
         versions = TalosNodes(first, addresses, self.control_planes).versions()
@@ -193,13 +188,11 @@ class NodeSurvey:
         with ThreadPoolExecutor() as threads:
             configs = threads.submit(nodes.configs)
             stages = threads.submit(nodes.stages)
-            failures = threads.submit(nodes.config_failures)
             schematics = threads.submit(nodes.schematics if with_schematic else dict)
             volumes = threads.submit(disks.volumes if with_volumes else dict)
             _each(self._ask_services, group)
         self._note_stages(group, stages.result())
         for report in group:
-            self._note_failures(report, failures.result().get(report.address, ()))
             report.volumes = volumes.result().get(report.address, ())
             report.observed = replace(
                 report.observed,
@@ -243,6 +236,27 @@ def check_health(reports: Sequence[NodeReport], health: Health, skipped: Collect
             report.is_healthy = not (report.unhealthy or report.unfinished_boot)
 
     _each(check, reports)
+
+
+def check_logs(
+    reports: Sequence[NodeReport], talosctl: Talosctl, control_planes: Sequence[Endpoint]
+) -> None:
+    """Add the `config_problems` of the nodes that have responded. Raise if a log is unreadable."""
+
+    def check(group: Sequence[NodeReport]) -> None:
+        addresses = [report.address for report in group]
+        failures = TalosNodes(talosctl, addresses, control_planes).config_failures()
+        for report in group:
+            machine = TalosNode(talosctl, report.name, report.address, control_planes)
+            for failure in failures.get(report.address, ()):
+                if failure.is_repeated:
+                    report.config_problems[failure.section] = failure.problem(machine)
+
+    responding = [report for report in reports if report.observed.talos_version]
+    with ThreadPoolExecutor(_PROCESSES) as threads:
+        calls = [threads.submit(check, group) for group in _groups(responding)]
+    for call in calls:
+        call.result()
 
 
 def _groups(reports: Sequence[NodeReport]) -> list[Sequence[NodeReport]]:
