@@ -50,6 +50,9 @@ Oxide's helper resource types, which only change together with a node or server.
 count their steps as changes.
 """
 
+_NO_CHANGE: Final = ("same", "read", "discard")
+"""Pulumi reads a resource that the program looks up with `get`, and discards an unused lookup."""
+
 _OTHERS: Final = "Other changes"
 _REFUSAL: Final = "`pulumi up` is refused and changes nothing"
 
@@ -143,7 +146,7 @@ def _is_change(step: Step) -> bool:
     """
     if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
         return bool(step.wanted.get("restore_from"))
-    return step.op != "same" and step.kind not in _COMPANIONS
+    return step.op not in _NO_CHANGE and step.kind not in _COMPANIONS
 
 
 def _notes(preview: Preview, steps: Sequence[NodeStep]) -> Iterator[str]:

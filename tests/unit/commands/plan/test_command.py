@@ -320,3 +320,17 @@ def test_slow_pods_are_mentioned_only_if_a_node_may_be_drained() -> None:
 
     assert "slow to stop" in as_text(plan, markdown=True)
     assert " min\n" in as_text(additions, markdown=True)
+
+
+@pytest.mark.parametrize(
+    ("op", "is_change"), [("read", False), ("discard", False), ("import", True), ("delete", True)]
+)
+def test_looking_up_an_existing_object_is_no_change(op: str, is_change: bool) -> None:
+    kind = "kubernetes:core/v1:Service"
+    state = {"type": kind, "custom": True}
+    step = {"op": op, "urn": f"urn:pulumi:s::p::{kind}::api", "oldState": state}
+
+    plan = plan_of(read(json.dumps({"steps": [step]})))
+
+    assert plan.has_changes == is_change
+    assert bool(plan.others) == is_change
