@@ -35,6 +35,7 @@ from .rotated import current_outputs, keyring_of
 from .stack import PulumiCli, initial_state
 
 _NEEDED: Final = ("nodes", "kubeconfig", "talosconfig")
+_MANIFEST_KEYS: Final = {"apiVersion", "kind", "metadata"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -171,6 +172,12 @@ class RecordedCluster:
         return self.keyring is not None and not (
             last.get("is_complete") and last.get("stage") == str(self.keyring.stage)
         )
+
+    @property
+    def manifests(self) -> list[dict[str, Any]]:
+        """The Kubernetes objects that Oxide declares outside its Helm releases."""
+        inputs = (resource.get("inputs") or {} for resource in self._resources)
+        return [unwrapped(values) for values in inputs if values.keys() >= _MANIFEST_KEYS]
 
     @property
     def installed_releases(self) -> set[str]:
@@ -328,13 +335,27 @@ def _of_cluster(state: _State, name: str) -> Iterator[Resource]:
         inputs = resource.get("inputs") or {}
         if resource.get("parent") in inside:
             inside.add(resource["urn"])
-        if TYPE_PREFIX in resource["urn"] and not resource.get("delete"):
+        if _is_declared_by_oxide(resource) and not resource.get("delete"):
             # Also match by the cluster name in the inputs or labels, because a separately declared
             # worker pool is not a child of its cluster's component.
             label = (unwrapped(inputs.get("labels")) or {}).get(naming.LABEL_CLUSTER)
             is_named = name in (inputs.get("cluster_name"), label)
             if len(state.names) <= 1 or resource["urn"] in inside or is_named:
                 yield resource
+
+
+def _is_declared_by_oxide(resource: Resource) -> bool:
+    """A program can also make a component the parent of its own Kubernetes objects."""
+    if TYPE_PREFIX not in resource["urn"]:
+        return False
+    if not resource["type"].startswith("kubernetes:"):
+        return True
+    if naming.TYPE_CILIUM_RELEASE in resource["urn"]:
+        # This component accepts the program's provider, and passes its own to all children.
+        inputs = resource.get("inputs") or {}
+        return inputs.get("name") == "cilium" or "-metadata-policy" in resource["urn"]
+    provider: str = resource.get("provider", "").rpartition("::")[0]
+    return TYPE_PREFIX in provider and provider.endswith("-kubernetes")
 
 
 def _outstanding(wanted: WantedNode | None, outputs: Mapping[str, Any]) -> set[str]:

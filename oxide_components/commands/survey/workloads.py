@@ -10,6 +10,8 @@ from oxide_components.clients.kubernetes.helm_history import NAMESPACE
 from oxide_components.clients.kubernetes.objects import ready_condition
 from oxide_components.clients.kubernetes.release_objects import (
     WORKLOADS,
+    ReleaseObject,
+    looked_up,
     ready_pods,
     release_objects,
 )
@@ -64,17 +66,16 @@ def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Comp
         objects = release_objects(api, release)
         if objects is None:
             yield Component(kind=RELEASE, name=release)
-        for chart_object in objects or ():
-            if chart_object.kind in WORKLOADS or chart_object.live is None:
-                yield _component(api, chart_object.manifest, chart_object.live, release)
-    for deployment in cluster.inputs("kubernetes:apps/v1:Deployment"):
-        path = "/apis/apps/v1/namespaces/{namespace}/deployments/{name}"
-        live = api.call("GET", path.format_map(deployment["metadata"]))
-        yield _component(api, {**deployment, "kind": "Deployment"}, live, "")
-    for deployment in cluster.inputs("kubernetes:batch/v1:CronJob"):
-        path = "/apis/batch/v1/namespaces/{namespace}/cronjobs/{name}"
-        if api.call("GET", path.format_map(deployment["metadata"])) is None:
-            yield _component(api, {**deployment, "kind": "CronJob"}, None, "")
+        yield from _workloads_and_missing(api, objects or ())
+    yield from _workloads_and_missing(api, looked_up(api, "", cluster.manifests))
+
+
+def _workloads_and_missing(
+    api: KubernetesApi, objects: Sequence[ReleaseObject]
+) -> Iterator[Component]:
+    for expected in objects:
+        if expected.kind in WORKLOADS or expected.live is None:
+            yield _component(api, expected.manifest, expected.live, expected.release)
 
 
 def _component(
