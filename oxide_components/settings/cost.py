@@ -32,6 +32,8 @@ class MonthlyCost:
 
     currency: str
     now: float
+    other_pools: float = 0.0
+    """The cost that `now` omits: of pools that are being removed, or are declared separately."""
     parts: Mapping[str, Span]
     """
     The cost after the next update, by category: servers, IPv4 addresses, load balancers, volumes.
@@ -83,9 +85,11 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
         "volumes": Span(billing.volumes, billing.volumes),
     }
     now = sum(current_cost(existing, catalogue, billing).values())
+    with_all_pools = sum(current_cost(billing.servers, catalogue, billing).values())
     cost = MonthlyCost(
         currency=billing.currency,
         now=round(now, 2),
+        other_pools=round(with_all_pools - now, 2),
         parts={name: span for name, span in parts.items() if span.highest},
         nodes=sorted(
             {server.node for server in existing}.union(*(g.names for g in groups(settings)))
@@ -130,8 +134,7 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
         new[kind] += len(group.names - catalogue.servers)
     listed = ", ".join(f"{count} {kind}" for kind, count in new.items() if count)
     parts = ", ".join(f"{name} {span}" for name, span in cost.parts.items())
-    before = f", compared with {cost.now:.2f} before" if cost.now else ""
-    amount = f"{cost.total} {cost.currency} without VAT ({parts}){before}"
+    amount = f"{cost.total} {cost.currency} without VAT ({parts}){_comparison(cost)}"
     sentences = [
         listed and f"new servers: {listed}",
         # `oxide plan` prints the cost in a line of its own.
@@ -139,6 +142,17 @@ def announcement(settings: Settings, catalogue: Catalogue, cost: MonthlyCost | N
         f"The limits of the Hetzner project must allow {_needs(settings, catalogue)}",
     ]
     return ". ".join(filter(None, sentences))
+
+
+def _comparison(cost: MonthlyCost) -> str:
+    before = cost.now + cost.other_pools
+    if not before or isnan(before):
+        return ""
+    text = f", compared with {before:.2f} before"
+    if cost.other_pools:
+        # The settings do not show whether such a pool goes or stays.
+        text += f", including {cost.other_pools:.2f} for pools that these settings do not list"
+    return text
 
 
 def _needs(settings: Settings, catalogue: Catalogue) -> str:

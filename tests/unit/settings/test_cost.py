@@ -138,3 +138,21 @@ def test_cost_and_quota_are_capped_at_the_autoscalers_node_limit(parse: Parse) -
 
     assert "44.95 to 287.68 EUR" in cost
     assert cost.endswith("32 servers, 128 cores and 64 primary IPs")
+
+
+def test_the_earlier_cost_includes_a_pool_that_the_settings_lack(root: str, parse: Parse) -> None:
+    cloud = client(root)
+    _control_plane(cloud, "cx33")
+    labels = {"cluster": "oxide", "pool": "old", "index": "1"}
+    image = Image(name="debian-13")
+    cloud.servers.create("oxide-old-1", ServerType(name="cx33"), image, location=NBG, labels=labels)
+
+    replaced = parse({**ONE_NODE, "workerPools": [{"name": "new", "count": 1}]})
+    grown = parse({**ONE_NODE, "workerPools": [{"name": "old", "count": 2}]})
+
+    assert "cluster: 17.98 EUR" in replaced.cost
+    assert "with 17.98 before, including 8.99 for pools that" in replaced.cost
+    assert "with 17.98 before. " in grown.cost
+    # `oxide plan` adds the removed nodes itself, and leaves out those of other stacks.
+    assert replaced.monthly_cost is not None
+    assert replaced.monthly_cost.summary["amounts"][0] == 8.99
