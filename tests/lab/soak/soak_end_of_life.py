@@ -13,7 +13,6 @@ import pytest
 from lab import api
 from tests.lab.helpers.addons import ADDON_SETTINGS
 from tests.lab.helpers.stacks import Stack
-from tests.support.soak import only_in_soak
 
 LATER = """
 import datetime, sys
@@ -97,7 +96,6 @@ def test_the_advice_of_diagnose_lets_the_cluster_grow_and_upgrade(stack: AgedSta
     assert "Kubernetes 1.35" not in stack.assert_healthy()
 
 
-@only_in_soak
 def test_a_restore_orders_the_fallback_of_a_removed_type(stack: AgedStack) -> None:
     stack.talosctl("-n", "10.0.0.11", "etcd", "snapshot", str(stack.project / "etcd.db"))
     api.plan_fault(stack.lab, {"kind": "removed_type", "server_type": "cx*"})
@@ -112,7 +110,6 @@ def test_a_restore_orders_the_fallback_of_a_removed_type(stack: AgedStack) -> No
     assert stack.members() == ["retired-cp-1"]
 
 
-@only_in_soak
 def test_without_an_image_a_node_is_removed_but_none_is_replaced(stack: AgedStack) -> None:
     stack.set_all({"talos.image": "os=deleted", "workers": 1})
     worker = stack.server_urn("retired-worker-1")

@@ -5,7 +5,6 @@ from collections.abc import Callable
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
 from tests.lab.helpers.stacks import TRACEBACK, Stack
-from tests.support.soak import SOAK
 
 GOOD = {"controlPlaneServerType": "cx33", "workerServerType": "cx33", "workers": 1}
 TYPE = {"controlPlaneServerType": "cx43", "workerServerType": "cx43"}
@@ -36,7 +35,7 @@ def test_no_node_is_restarted_powered_off_or_deleted(new_stack: Callable[..., St
     servers = _servers(stack)
     before = node_events.last_order(stack.lab)
 
-    for change in (TYPE, VERSION, PATCH, COUNT) if SOAK else [{**TYPE, **VERSION, **PATCH}]:
+    for change in (TYPE, VERSION, PATCH, COUNT):
         stack.set_all(change)
         run = stack.run("up", "--yes", "--skip-preview")
         file.write_text(settings)
