@@ -26,6 +26,7 @@ from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.preview.announcement import Effect, PlannedChange
 from oxide_components.provider.nodes.resources import node, roster
 from oxide_components.provider.nodes.servers import Servers
+from tests.support.soak import only_in_soak
 
 from . import program, world
 from .cloud import Cloud
@@ -33,6 +34,8 @@ from .desired_settings import Pool
 from .life import Faults, Life
 from .small_clusters import SINGLE, revert_after_a_kill
 from .steps import Step
+
+pytestmark = only_in_soak
 
 Plant = Callable[[pytest.MonkeyPatch], Any]
 

@@ -8,6 +8,9 @@ from tests.lab.helpers.hetzner_labels import DISRUPTIONS, KINDS, custom_labels
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.request_counts import requests_without_changes
 from tests.lab.helpers.stacks import Stack
+from tests.support.soak import only_in_soak
+
+pytestmark = only_in_soak
 
 WORKER = "labels-db-1"
 
