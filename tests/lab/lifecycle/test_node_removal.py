@@ -126,6 +126,7 @@ def test_a_broken_control_plane_is_replaced_and_joins_the_same_cluster(stack: St
     assert _ids(stack, without=name) == untouched
 
 
+@only_in_soak
 def test_no_run_replaces_all_control_planes(stack: Stack) -> None:
     """The first is replaced as usual, and the quorum is kept."""
     stack.kubectl("create", "configmap", "kept")
@@ -186,6 +187,7 @@ def test_a_failed_manifest_download_stops_the_run_before_a_node_is_removed(stack
     stack.unset("cilium.gatewayApi")
 
 
+@only_in_soak
 def test_a_protected_worker_blocks_the_scale_down(stack: Stack) -> None:
     worker = stack.cloud.servers.get_by_name("down-worker-3")
     assert worker is not None

@@ -164,6 +164,7 @@ def _config(stack: Stack, *options: str) -> str:
     return run.stdout
 
 
+@only_in_soak
 def test_a_failing_node_stops_the_roll_out_and_the_next_run_resumes_there(stack: Stack) -> None:
     plan_fault(stack.lab, {"kind": "apply_fails", "server": "live-worker-2", "count": 0})
     stack.set("talos.patches.workers[0]", "machine: {sysctls: {vm.max_map_count: '262144'}}")
@@ -266,6 +267,7 @@ def test_a_new_pool_generation_is_ready_before_the_old_one_is_cordoned(stack: St
     assert stack.up().changes == {}
 
 
+@only_in_soak
 def test_a_pool_does_not_move_away_from_its_volumes(stack: Stack) -> None:
     """The move is rejected until the operator allows pending pods, as the message advises."""
     pool = {"location": "hel1", "generation": 2}

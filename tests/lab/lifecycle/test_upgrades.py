@@ -144,6 +144,7 @@ def test_the_preview_of_an_upgrade_warns_of_manual_changes_to_coredns(stack: Sta
     assert "resets your changes to CoreDNS (Corefile and replicas)" in stack.ok("preview").text
 
 
+@only_in_soak
 def test_a_kubernetes_downgrade_is_rejected_in_the_preview(stack: Stack) -> None:
     stack.set("kubernetesVersion", "1.34.9")
     run = stack.run("preview")
@@ -374,6 +375,7 @@ def test_the_key_of_the_bucket_is_nowhere_in_plain_text(stack: Stack) -> None:
     ]
 
 
+@only_in_soak
 def test_a_talos_minor_downgrade_keeps_every_etcd_member(stack: Stack) -> None:
     """soak_killed_talos_upgrade.py goes forward again."""
     control_planes = [name for name in NODES if "-cp-" in name]
