@@ -30,6 +30,7 @@ from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support import ROOT, recipes
+from tests.support.soak import only_in_soak
 
 
 @pytest.fixture(scope="module")
@@ -128,6 +129,7 @@ def test_nodes_that_registered_without_a_cloud_controller_are_initialised_later(
     assert stack.ok("preview").changes == {}
 
 
+@only_in_soak
 def test_a_node_does_not_keep_the_provider_id_of_an_earlier_server(stack: Stack) -> None:
     name = "addons-worker-2"
 
@@ -172,6 +174,7 @@ def _system_pods(stack: Stack) -> str:
     return stack.kubectl("-n", "kube-system", "get", "pods", "-o", "name")
 
 
+@only_in_soak
 def test_conflicts_fail_the_preview_and_its_commands_resolve_them(stack: Stack) -> None:
     stack.kubectl("-n", "kube-system", "create", "deployment", "metrics-server", "--image=own")
     enable_addons(stack, "metricsServer")

@@ -20,6 +20,7 @@ from tests.lab.helpers.availability import monitor_availability
 from tests.lab.helpers.node_lab import STEP_TIMEOUT, eventually
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import running_versions
+from tests.support.soak import only_in_soak
 
 OLD = "v1.14.7"
 NEW = DEFAULT_TALOS_VERSION
@@ -213,6 +214,7 @@ def test_a_changed_label_replaces_the_only_node_and_its_pod_runs_again(stack: St
     assert stack.nodes()[new]["metadata"]["labels"]["tier"] == "gold"
 
 
+@only_in_soak
 def test_a_node_is_not_replaced_while_pods_select_its_old_label(stack: Stack) -> None:
     nodes = _autoscaled_servers(stack)
     stack.set("workerPools[0].labels.kind", "other")
@@ -226,6 +228,7 @@ def test_a_node_is_not_replaced_while_pods_select_its_old_label(stack: Stack) ->
     assert _autoscaled_servers(stack) == nodes
 
 
+@only_in_soak
 def test_an_autoscaler_that_was_stopped_runs_again(stack: Stack) -> None:
     """As after an interrupted removal of its last pool that was then reverted."""
     deployment = ("-n", "kube-system", "deployment/cluster-autoscaler")
@@ -235,6 +238,7 @@ def test_an_autoscaler_that_was_stopped_runs_again(stack: Stack) -> None:
     assert stack.kubectl("get", *deployment, "-o", "jsonpath={.spec.replicas}") == "1"
 
 
+@only_in_soak
 def test_a_pool_cannot_become_a_fixed_one(stack: Stack) -> None:
     stack.unset("workerPools[0].autoscale")
     stack.set("workerPools[0].count", 2)

@@ -86,6 +86,7 @@ def test_a_killed_run_is_finished_by_the_next_one(stack: Stack) -> None:
     assert stack.ready_nodes() == ["image-cp-1"]
 
 
+@only_in_soak
 def test_an_image_that_a_user_removed_is_recreated(stack: Stack) -> None:
     (before,) = _snapshots(stack)
     stack.cloud.images.get_by_id(before).delete()
@@ -95,6 +96,7 @@ def test_an_image_that_a_user_removed_is_recreated(stack: Stack) -> None:
     assert len(_snapshots(stack).keys() - {before}) == 1
 
 
+@only_in_soak
 def test_a_second_stack_with_the_same_cluster_name_is_rejected_and_deletes_nothing(
     stack: Stack, new_stack: Callable[..., Stack]
 ) -> None:

@@ -85,6 +85,7 @@ def test_the_load_balancer_is_the_endpoint_and_targets_every_control_plane(stack
     assert len(stack.nodes()) == 4
 
 
+@only_in_soak
 def test_control_planes_leave_the_load_balancer_before_they_reboot(stack: Stack) -> None:
     """
     The first control plane does not return, so a run fails while it is removed. The next run
