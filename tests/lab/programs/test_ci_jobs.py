@@ -125,6 +125,7 @@ def test_jobs_add_and_remove_nodes_and_a_refresh_records_no_drift(stack: Stack) 
     _job(stack, "up.yml", [0, 0, 0])
 
 
+@only_in_soak
 def test_a_job_closes_the_firewall_after_a_failed_update(stack: Stack) -> None:
     stack.set("hetznerLabels.team", "a")
     fault = {"kind": "error", "status": 403, "code": "forbidden", "message": "planted"}

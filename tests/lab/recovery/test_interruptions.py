@@ -83,6 +83,7 @@ def test_helm_can_roll_back_to_the_previous_revision(stack: Stack) -> None:
     assert agent_config(stack)["debug"] == "false"
 
 
+@only_in_soak
 def test_a_refresh_does_not_treat_a_pending_release_as_deployed(stack: Stack) -> None:
     stack.set("cilium.values.podAnnotations.attempt", "second")
     with _orphaned_helm_upgrade(stack):
@@ -100,6 +101,7 @@ def test_a_refresh_does_not_treat_a_pending_release_as_deployed(stack: Stack) ->
     assert _release(stack)["revision"] == release["revision"]
 
 
+@only_in_soak
 def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(stack: Stack) -> None:
     crash = stuck_pod_settings("cilium.values", "CrashLoopBackOff")
     with temporary_settings(stack, {**crash, "cilium.timeout": 20}):

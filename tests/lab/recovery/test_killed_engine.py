@@ -103,6 +103,7 @@ def test_recover_finishes_a_killed_scale_up_and_scale_down(stack: Stack) -> None
     grow_and_shrink(stack, Point(moment=9, delay=0.2), Point(moment=2, delay=0.6))
 
 
+@only_in_soak
 def test_a_replacement_that_was_killed_is_finished(stack: Stack) -> None:
     name = "parts-worker-1"
     before = stack.cloud.servers.get_by_name(name)

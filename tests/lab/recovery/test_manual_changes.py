@@ -174,6 +174,7 @@ def test_a_stack_of_an_older_release_restores_an_object_with_helm(stack: Stack) 
     assert HEALTHY in stack.assert_healthy()
 
 
+@only_in_soak
 def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(stack: Stack) -> None:
     size = {"storage": "1Gi"}
     modes = ["ReadWriteOnce"]
@@ -210,6 +211,7 @@ def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(stack: Stack) ->
     assert stack.consistent_nodes() == NODES
 
 
+@only_in_soak
 def test_a_manually_rotated_ca_blocks_updates_until_it_is_reverted(stack: Stack) -> None:
     # The result of `talosctl rotate-ca`, which needs resources that emulated nodes lack.
     new = yaml.safe_load(stack.talosctl("gen", "secrets", "--output-file=-"))["certs"]["k8s"]
@@ -274,6 +276,7 @@ def test_the_advised_command_restores_a_deleted_node_object(stack: Stack) -> Non
     assert WORKER not in _problems(stack)
 
 
+@only_in_soak
 def test_a_pdb_keeps_a_no_execute_taint_off_its_node(stack: Stack) -> None:
     stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=120s")
     taints = {"registerWithTaints": [{"key": "db", "effect": "NoExecute"}]}
@@ -390,6 +393,7 @@ def _worker_settings(stack: Stack) -> dict[str, Any]:
     }
 
 
+@only_in_soak
 def test_an_update_restores_a_servers_removed_firewall_and_labels(stack: Stack) -> None:
     before = _worker_settings(stack)
     server = _server(stack, WORKER)
@@ -427,6 +431,7 @@ def test_another_architecture_is_rejected_in_the_preview_and_reverted(stack: Sta
 
 
 @pytest.mark.usefixtures("untouched")
+@only_in_soak
 def test_another_projects_token_changes_nothing(stack: Stack) -> None:
     before = _servers(stack.state())
     stack.ok("config", "set", "--secret", "hcloud:token", stack.lab.other_token)
