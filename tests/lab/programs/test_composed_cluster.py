@@ -1,7 +1,7 @@
 """
 The life of examples/from-components, installed from a wheel outside the checkout.
 
-The tests build on each other. A soak has three control planes.
+The tests build on each other. A soak has three control planes, and upgrades the cluster.
 """
 
 import json
@@ -19,13 +19,23 @@ from tests.lab.helpers.stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, rea
 from tests.lab.helpers.upgrade_results import running_versions, touched
 from tests.support import ROOT
 from tests.support.patch_settings import document
-from tests.support.soak import SOAK
+from tests.support.soak import SOAK, only_in_soak
 
 OLD_KUBELET = "ghcr.io/siderolabs/kubelet:v1.35.4"
 CONTROL_PLANES = [f"composed-cp-{index}" for index in range(1, 4 if SOAK else 2)]
 WORKERS = [f"composed-worker-{index}" for index in (1, 2, 3)]
 NODES = [*CONTROL_PLANES, *WORKERS]
 PATCH = {"machine": {"nodeLabels": {"example.com/patched": "true"}}}
+BEFORE_UPGRADE = {
+    "talosVersion": "v1.14.7",
+    "kubernetesVersion": "1.35.4",
+    "patches[0]": json.dumps(document("KubeletConfig", image=OLD_KUBELET)),
+}
+WITHOUT_UPGRADE = {
+    "talosVersion": DEFAULT_TALOS_VERSION,
+    "kubernetesVersion": DEFAULT_KUBERNETES_VERSION,
+    "patches[0]": json.dumps(PATCH),
+}
 MOVED = """\
 import pulumi
 parent = pulumi.ComponentResource("own:index:Platform", "platform")
@@ -53,9 +63,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
             "adminCidrs[0]": "127.0.0.0/8",
             "ciliumChart": str(ROOT / "lab" / "charts" / "cilium"),
             "controlPlanes": len(CONTROL_PLANES),
-            "talosVersion": "v1.14.7",
-            "kubernetesVersion": "1.35.4",
-            "patches[0]": json.dumps(document("KubeletConfig", image=OLD_KUBELET)),
+            **(BEFORE_UPGRADE if SOAK else WITHOUT_UPGRADE),
             "deletionProtection": False,
         }
     )
@@ -104,6 +112,13 @@ def test_an_incomplete_program_changes_nothing_even_without_a_preview(
     assert len(stack.resources()) == before
 
 
+def test_the_complete_program_succeeds_after_the_incomplete_ones(stack: Stack) -> None:
+    stack.up()
+
+    assert stack.consistent_nodes() == NODES
+
+
+@only_in_soak
 def test_a_new_talos_kubernetes_server_type_and_patch_reach_every_node(stack: Stack) -> None:
     stack.set_all(
         {
