@@ -76,19 +76,23 @@ def _folder(factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def _create_cluster(lab: Lab, project: Path) -> str:
-    """Type README's other commands, and return their output."""
+def _run_with_lab_settings(lab: Lab, project: Path, *commands: str) -> str:
     script = [
         _without_gnu_tools(project.parent),
         f"cd {project.name}",
         "unset HCLOUD_TOKEN",
         lab_settings_command(lab),
         "pulumi config set deletionProtection false",
-        *NEXT_COMMANDS,
+        *commands,
     ]
     process = run_shell(lab, project.parent, "\n".join(script))
     assert process.returncode == 0, process.stdout
     return process.stdout
+
+
+def _create_cluster(lab: Lab, project: Path) -> str:
+    """Type README's other commands, and return their output."""
+    return _run_with_lab_settings(lab, project, *NEXT_COMMANDS)
 
 
 def _fresh_clone(stack: Stack, folder: Path) -> Stack:
@@ -133,13 +137,19 @@ def screen(lab: Lab, folder: Path, built_wheel: Path) -> str:
 
 @pytest.fixture(scope="module")
 def project(lab: Lab, folder: Path, screen: str) -> Iterator[Stack]:
-    output = _create_cluster(lab, folder / "prod")
-    assert ready_rows(output) == NODES
-    assert f"Monthly cost of the cluster: {COST}" in output
+    _run_with_lab_settings(lab, folder / "prod")
     stack = Stack(lab, folder / "prod", "prod")
     yield stack
     # Other files of this lab use README's names too.
     stack.ok("stack", "rm", "--yes", "--force", "prod")
+
+
+@pytest.fixture(scope="module")
+def cluster(project: Stack) -> None:
+    """Deploy the project. Outside a soak, only test_quick_start.py deploys a new project."""
+    output = _create_cluster(project.lab, project.project)
+    assert ready_rows(output) == NODES
+    assert f"Monthly cost of the cluster: {COST}" in output
 
 
 def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_commands(
@@ -158,6 +168,8 @@ def test_the_screen_has_questions_then_one_line_of_progress_then_readmes_command
     assert lab.token not in screen
 
 
+@only_in_soak
+@pytest.mark.usefixtures("cluster")
 def test_the_nodes_have_the_type_and_location_that_the_user_has_chosen(project: Stack) -> None:
     assert [server.server_type.name for server in project.cloud.servers.get_all()] == [
         "cpx32"
@@ -165,6 +177,8 @@ def test_the_nodes_have_the_type_and_location_that_the_user_has_chosen(project: 
     assert {server.location.name for server in project.cloud.servers.get_all()} == {"fsn1"}
 
 
+@only_in_soak
+@pytest.mark.usefixtures("cluster")
 def test_load_balancers_and_volumes_work_after_the_first_up(project: Stack) -> None:
     deploy_web(project)
 
@@ -176,6 +190,8 @@ def test_a_new_project_locks_the_tested_versions(project: Stack) -> None:
     assert locked >= set(re.findall(r"(?m)^(\S+)==(\S+)", (ROOT / "requirements.txt").read_text()))
 
 
+@only_in_soak
+@pytest.mark.usefixtures("cluster")
 def test_oxide_docs_prints_the_section_that_an_error_of_a_second_stack_cites(
     project: Stack,
 ) -> None:
@@ -256,6 +272,14 @@ def test_completion_docs_and_schema_work_as_documented(project: Stack) -> None:
     assert (project.project / "stack.schema.json").read_text() == schema
 
 
+def test_the_token_is_not_committed(project: Stack) -> None:
+    git_repository(project.project)
+
+    assert project.lab.token.encode() not in _committed(project.project)
+
+
+@only_in_soak
+@pytest.mark.usefixtures("cluster")
 def test_a_fresh_clone_needs_no_wheel_file_and_no_usable_python3(
     project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -267,11 +291,11 @@ def test_a_fresh_clone_needs_no_wheel_file_and_no_usable_python3(
 
     assert clone.ok("refresh", "--yes", "--skip-preview").changes.keys() <= {"updated"}
     assert clone.planned() == {}
-    assert project.lab.token.encode() not in _committed(project.project)
 
 
 @only_in_soak
 @pytest.mark.parametrize("layout", ["workspace", "activated"])
+@pytest.mark.usefixtures("cluster")
 def test_a_project_runs_with_an_environment_elsewhere(
     project: Stack, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, layout: str
 ) -> None:
@@ -320,15 +344,22 @@ def test_updating_a_project_changes_only_its_oxide_version(
     (installed,) = project.project.glob(".venv/lib/python*/site-packages/oxide_components-*")
     assert new.startswith(installed.name.removesuffix(".dist-info") + "-")
     assert project.oxide("docs").stdout == contents()
+
+
+@only_in_soak
+@pytest.mark.usefixtures("cluster")
+def test_an_updated_project_changes_only_its_provider(project: Stack) -> None:
     # The provider records the new build, so that colleagues with the old one are stopped.
     assert project.planned() == {("update", "pulumi:providers:oxide"): 1}
     assert project.up().changes == {"updated": 1}
 
 
+@only_in_soak
+@pytest.mark.usefixtures("cluster")
 def test_a_destroy_also_deletes_the_load_balancers_of_services(
     project: Stack, tmp_path: Path
 ) -> None:
-    (_fresh_clone(project, tmp_path) if SOAK else project).destroy()
+    _fresh_clone(project, tmp_path).destroy()
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
     assert project.cloud.load_balancers.get_all() == project.cloud.ssh_keys.get_all() == []
