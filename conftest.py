@@ -59,11 +59,12 @@ socket.getaddrinfo = _resolve_loopback_only
 
 SLOWEST_FILES = """
     soak_acceptance soak_rollouts soak_killed_talos_upgrade soak_killed_engine test_upgrades
-    test_manual_changes test_autoscaler test_day_two test_node_removal test_addons
-    test_composed_cluster test_restore test_rolling_updates test_load_balancer test_output_arguments
-    test_joined_pools test_languages test_unreachable_cluster test_two_hetzner_projects test_ci_jobs
-    test_quick_start test_lives test_released_clusters test_new_project test_images
-    test_killed_engine test_go
+    test_node_removal test_restore test_manual_changes test_day_two test_autoscaler test_addons
+    test_languages test_quick_start test_released_clusters test_joined_pools test_composed_cluster
+    test_output_arguments test_two_hetzner_projects test_rolling_updates test_ci_jobs
+    test_load_balancer test_targeted_updates test_destroy test_setting_combinations
+    test_lives test_rollbacks test_go test_ca_rotation test_private_nodes test_existing_program
+    test_images test_interruptions test_killed_engine test_new_project
 """
 """Files that take minutes, the longest first."""
 
