@@ -74,7 +74,7 @@ test-all: install-emulated lint collect-soak ## Run test, the slow unit tests, t
 	@$(PYTEST) $(EMULATED) tests lab/tests
 
 test-rest: install-emulated collect-soak ## Run the part of test-all that test omits
-	@$(PYTEST) -n 2 -m slow $(DEFAULT_TESTS)
+	@$(PYTEST) -n 3 -m slow $(DEFAULT_TESTS)
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
 
 test-releases: install-emulated ## Create a cluster with each released wheel, and update it with the current code
