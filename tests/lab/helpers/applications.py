@@ -7,16 +7,17 @@ from tests.support import ROOT
 OPTIONS = "inside = cluster.kubernetes_options\n"
 
 OWN_PROVIDER = """
-provider = kubernetes.Provider(
-    "inside", kubeconfig=cluster.kubeconfig, cluster_identifier="prod", upsert_existing_objects=True
-)
+provider = kubernetes.Provider("inside", kubeconfig=cluster.kubeconfig, cluster_identifier="prod")
 inside = pulumi.ResourceOptions(provider=provider, depends_on=[cluster], deleted_with=cluster)
 """
-"""The recipe in the manual of 0.9.0. Its identifier is not the cluster's name."""
+"""The recipe of 0.9.0, without its upsert. Its identifier is not the cluster's name."""
 
 _OBJECTS = """
 values = {"text": pulumi.Config("app").get("text") or "first"}
-shop = kubernetes.core.v1.Namespace("shop", metadata={"name": "shop"}, opts=inside).metadata.name
+name = pulumi.Config("app").get("name") or "shop"
+aliases = [pulumi.Alias(name=old) for old in pulumi.Config("app").get_object("aliases") or ()]
+renamed = inside.merge(pulumi.ResourceOptions(aliases=aliases))
+shop = kubernetes.core.v1.Namespace(name, metadata={"name": "shop"}, opts=renamed).metadata.name
 chart = {"chart": "./shop", "namespace": shop, "values": values}
 kubernetes.helm.v3.Release("shop-release", name="release", **chart, opts=inside)
 kubernetes.helm.v4.Chart("shop-chart", name="chart", **chart, opts=inside)
@@ -47,13 +48,13 @@ Service can record the previous object from its cache, and then misses a revert.
 UNREACHABLE = "configured Kubernetes cluster is unreachable"
 
 
-def declare_applications(stack, options=OPTIONS):
+def declare_applications(stack, options=OPTIONS, more=""):
     (stack.project / "shop" / "templates").mkdir(parents=True, exist_ok=True)
     for name, text in _CHART.items():
         (stack.project / "shop" / name).write_text(text)
     cluster = (ROOT / "__main__.py").read_text()
     imports = "import pulumi\nimport pulumi_kubernetes as kubernetes\n"
-    (stack.project / "__main__.py").write_text(cluster + imports + options + _OBJECTS)
+    (stack.project / "__main__.py").write_text(cluster + imports + options + _OBJECTS + more)
 
 
 def deployed_texts(stack, *options):
@@ -71,3 +72,9 @@ def application_uids(stack, *options):
     objects = ("namespace/shop", "service/release", "service/chart", "service/manifest")
     listing = stack.kubectl(*options, "-n", "shop", "get", *objects, "-o", "json")
     return [item["metadata"]["uid"] for item in json.loads(listing)["items"]]
+
+
+def provider_always_adopts(lab):
+    """Return whether the lab's Kubernetes provider is older than 4.29, which added the option."""
+    (plugin,) = lab.home.glob("plugins/resource-kubernetes-*/pulumi-resource-kubernetes")
+    return b"PULUMI_K8S_UPSERT_EXISTING_OBJECTS" not in plugin.read_bytes()
