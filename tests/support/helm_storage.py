@@ -1,7 +1,6 @@
-"""A fake of the Secrets in which Helm stores a release's revisions."""
+"""The Secrets in which Helm stores a release's revisions."""
 
 import base64
-import copy
 import gzip
 import json
 from collections.abc import Mapping
@@ -9,53 +8,39 @@ from typing import Any
 
 from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS
 
+from .stored_objects import SYSTEM, StoredObjects
 
-class Storage:
-    """Secrets of one namespace, as the API server keeps them."""
+SECRETS = f"{SYSTEM}/secrets"
+
+
+class Storage(StoredObjects):
+    """A cluster with one revision of the release `cilium` for each status."""
 
     def __init__(
         self, *statuses: str, ours: bool = True, config: Mapping[str, Any] | None = None
     ) -> None:
-        self.secrets: dict[str, dict[str, Any]] = {}
+        super().__init__()
         for number, status in enumerate(statuses, start=1):
             announced = ours and number < len(statuses)
-            self.secrets[f"sh.helm.release.v1.cilium.v{number}"] = {
+            self.objects[f"{SECRETS}/sh.helm.release.v1.cilium.v{number}"] = {
                 "metadata": {
                     "name": f"sh.helm.release.v1.cilium.v{number}",
                     "creationTimestamp": "2026-01-01T12:00:00Z",
                     "resourceVersion": str(number),
-                    "labels": {"owner": "helm", "version": str(number), "status": status},
+                    "labels": {
+                        "owner": "helm",
+                        "name": "cilium",
+                        "version": str(number),
+                        "status": status,
+                    },
                     "annotations": {NEXT_IS_OURS: str(number + 1)} if announced else {},
                 },
                 "data": {"release": _packed(status, f"kind: Made{number}\n", config)},
             }
 
-    def items(self, _path: str) -> list[dict[str, Any]]:
-        secrets = self.secrets.values()
-        return copy.deepcopy(
-            [secret for secret in secrets if secret["metadata"]["labels"].get("owner")]
-        )
-
-    def request(
-        self, method: str, path: str, body: Mapping[str, Any] | None = None, _type: str = ""
-    ) -> tuple[int, bytes]:
-        name = path.rsplit("/", 1)[-1]
-        if name not in self.secrets:
-            return 404, b"{}"
-        secret = self.secrets[name]
-        if method == "DELETE":
-            del self.secrets[name]
-        if method == "PATCH" and body is not None:
-            metadata = body.get("metadata", {})
-            if metadata.get("resourceVersion", "") not in (
-                "",
-                secret["metadata"]["resourceVersion"],
-            ):
-                return 409, b"{}"
-            for part in ("labels", "annotations"):
-                secret["metadata"][part].update(metadata.get(part, {}))
-            secret["data"].update(body.get("data", {}))
-        return 200, json.dumps(secret).encode()
+    @property
+    def secrets(self) -> dict[str, dict[str, Any]]:
+        return self.named(SECRETS)
 
     def statuses(self) -> list[str]:
         """Status of each revision; label and content must agree."""

@@ -44,10 +44,7 @@ class RollingWorkloads(StoredObjects):
         status = {"observedGeneration": generation, "desiredNumberScheduled": desired}
         if kind == "StatefulSet":
             status["updateRevision"] = "new"
-        for root in (APPS, "/apis/apps/v1"):
-            self.add(
-                f"{root}/{kind.lower()}s", {"metadata": metadata, "spec": spec, "status": status}
-            )
+        self.add(f"{APPS}/{kind.lower()}s", {"metadata": metadata, "spec": spec, "status": status})
         self._owner = {"kind": kind, "uid": name}
         history = "replicasets" if kind == "Deployment" else "controllerrevisions"
         for number, template in ((generation, "new"), (generation - 1, "old")):

@@ -136,10 +136,6 @@ class VerifiedCluster(SurveyedCluster):
     def _answer(
         self, server: str, method: str, url: str, body: Any = None, *_: object
     ) -> tuple[int, bytes]:
-        if method == "DELETE":
-            for path in [path for path in self.objects if f"{path}/".startswith(f"{url}/")]:
-                del self.objects[path]
-            return HTTPStatus.OK, b"{}"
         if url.endswith("/log"):
             if url.split("/")[-2] in self.without_logs:
                 return 500, b'{"message": "remote error: tls: internal error"}'

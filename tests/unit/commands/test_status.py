@@ -588,7 +588,8 @@ def test_an_unmet_wait_for_condition_is_reported(demo: SurveyedCluster) -> None:
 
 def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluster) -> None:
     status = {"lastSuccessfulTime": f"{date_in(-5)}T00:00:00Z"}
-    schedule = {"metadata": {"name": "etcd-backup"}, "spec": {"suspend": True}, "status": status}
+    metadata = {"name": "etcd-backup", "labels": {"app.kubernetes.io/name": "etcd-backup"}}
+    schedule = {"metadata": metadata, "spec": {"suspend": True}, "status": status}
     demo.kubernetes.add("/apis/batch/v1/namespaces/kube-system/cronjobs", schedule)
     _, text = demo.run("status", "--timeout=20")
 

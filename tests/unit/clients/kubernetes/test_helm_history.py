@@ -2,9 +2,7 @@
 Helm's history is repaired so that the next operation works. Running operations are left alone.
 """
 
-import json
 from datetime import UTC, datetime, timedelta
-from typing import Any, cast
 
 import pytest
 
@@ -13,7 +11,7 @@ from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS, HelmH
 from oxide_components.clients.kubernetes.release_objects import release_objects
 from oxide_components.errors import OxideError
 from tests.support.certificates import kubeconfig
-from tests.support.helm_storage import Storage
+from tests.support.helm_storage import SECRETS, Storage
 from tests.support.stored_objects import StoredObjects
 
 BEGAN = datetime(2026, 1, 1, 12, 0, tzinfo=UTC)
@@ -21,7 +19,7 @@ TIMEOUT = timedelta(minutes=15)
 
 
 def history_of(storage: Storage) -> HelmHistory:
-    return HelmHistory(cast(KubernetesApi, storage), "cilium")
+    return HelmHistory(storage.client(), "cilium")
 
 
 def _applied(previous: str, attempted: str) -> str:
@@ -83,19 +81,19 @@ def test_an_older_annotation_does_not_claim_another_users_pending_revision() -> 
 
 def test_a_secret_that_only_helm_renews_has_no_keep_policy() -> None:
     storage = Storage("deployed")
-    secret = {"metadata": {"resourceVersion": "1", "labels": {}, "annotations": {}}, "data": {}}
-    storage.secrets["certs"] = secret
+    annotations = {"helm.sh/resource-policy": "keep"}
+    storage.add(SECRETS, {"metadata": {"name": "certs", "annotations": annotations}})
     history_of(storage).share({"certs": False})
 
-    assert secret["metadata"]["annotations"]["helm.sh/resource-policy"] is None
+    assert "helm.sh/resource-policy" not in annotations
 
 
 def test_an_upgrade_that_succeeds_before_it_is_killed_stays_deployed() -> None:
     storage = Storage("deployed", "pending-upgrade")
-    finished = Storage("superseded", "deployed").secrets
+    finished = Storage("superseded", "deployed").objects
 
     def finish() -> None:
-        storage.secrets.update(finished)
+        storage.objects.update(finished)
 
     assert history_of(storage).clear_for_upgrade(BEGAN, TIMEOUT, finish, _applied) == []
     assert storage.statuses() == ["superseded", "deployed"]
@@ -112,15 +110,12 @@ def test_orphaned_processes_are_stopped_before_their_revision_is_repaired() -> N
 
 def test_a_concurrently_modified_revision_is_not_overwritten() -> None:
     storage = Storage("deployed", "pending-upgrade")
-    read = storage.items
 
-    def read_then_modify(path: str) -> list[dict[str, Any]]:
-        secrets = read(path)
-        for secret in storage.secrets.values():
-            secret["metadata"]["resourceVersion"] += "9"
-        return secrets
+    def modify(method: str, path: str) -> None:
+        if method == "PATCH":
+            storage.objects[path]["metadata"]["resourceVersion"] += "9"
 
-    storage.items = read_then_modify  # type: ignore[method-assign]
+    storage.before_request = modify
     with pytest.raises(OxideError, match=r"HTTP 409\. Run `pulumi up` again"):
         _clear(storage)
 
@@ -136,8 +131,7 @@ def test_an_install_deletes_the_revision_of_an_interrupted_install() -> None:
 def test_a_webhook_that_blocks_the_history_is_named() -> None:
     storage = Storage("deployed")
     cause = 'failed calling webhook "secrets.policy.example.com": service "policy" not found'
-    answer = 500, json.dumps({"details": {"causes": [{"message": cause}]}}).encode()
-    storage.request = lambda *_: answer  # type: ignore[method-assign]
+    storage.write_failure = 500, {"details": {"causes": [{"message": cause}]}}
 
     with pytest.raises(OxideError, match=r"secrets\.policy\.example\.com.*Repair that webhook"):
         _clear(storage)

@@ -142,7 +142,8 @@ def test_a_pending_kubelet_csr_is_a_problem_if_the_node_needs_a_certificate(
     def request(node: str, minutes: float, **status: str) -> None:
         created = (datetime.now(UTC) - timedelta(minutes=minutes)).isoformat()
         metadata = {"name": f"{node}-{minutes}", "creationTimestamp": created}
-        csr = {"metadata": metadata, "spec": {"username": f"system:node:{node}"}, "status": status}
+        spec = {"username": f"system:node:{node}", "signerName": "kubernetes.io/kubelet-serving"}
+        csr = {"metadata": metadata, "spec": spec, "status": status}
         demo.kubernetes.add("/apis/certificates.k8s.io/v1/certificatesigningrequests", csr)
 
     request(CP_1, 30)

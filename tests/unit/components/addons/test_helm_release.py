@@ -13,14 +13,14 @@ from oxide_components.components.addons import helm_release
 from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
 from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
-from tests.support.helm_storage import Storage
+from tests.support.helm_storage import SECRETS, Storage
 from tests.support.recording import record, resolve
 
 AUDITED: dict[str, Any] = {"policyAuditMode": True}
 
 
 def _checked(monkeypatch: pytest.MonkeyPatch, storage: Storage, values: dict[str, Any]) -> Any:
-    monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage)
+    monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage.client())
     return _refuse_new_weaknesses("cilium", values, "kubeconfig")
 
 
@@ -60,7 +60,7 @@ def _run_upgrade_hook(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None
             hooks[name] = run
 
     monkeypatch.setattr(pulumi, "ResourceHook", Hook)
-    monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage)
+    monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage.client())
     monkeypatch.setattr(helm_release, "end_orphans", lambda: None)
     args: CiliumReleaseArgs = {"version": "1.19.6", "values": {}, "kubeconfig": "kubeconfig"}
     record(lambda: CiliumRelease("x", args))
@@ -71,10 +71,7 @@ def test_hubble_secrets_get_helm_ownership_and_the_keep_policy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     storage = Storage("deployed")
-    storage.secrets["hubble-server-certs"] = {
-        "metadata": {"resourceVersion": "1", "labels": {}, "annotations": {}},
-        "data": {},
-    }
+    storage.add(SECRETS, {"metadata": {"name": "hubble-server-certs"}})
 
     _run_upgrade_hook(monkeypatch, storage)
 

@@ -4,7 +4,6 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components import Cluster
-from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import owned_by
 from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.definitions import DEFINITIONS
@@ -21,16 +20,7 @@ KUBECONFIG = kubeconfig(300)
 
 @pytest.fixture
 def cluster(monkeypatch):
-    """An empty cluster. Unlike `StoredObjects`, it does not take a plural name for a list."""
-    stored = StoredObjects(monkeypatch)
-    call = KubernetesApi.call
-
-    def call_or_none(*arguments):
-        response = call(*arguments)
-        return None if response == {"items": []} else response
-
-    monkeypatch.setattr(KubernetesApi, "call", call_or_none)
-    return stored
+    return StoredObjects(monkeypatch)
 
 
 @pytest.fixture(autouse=True)

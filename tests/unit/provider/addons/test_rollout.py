@@ -118,7 +118,7 @@ def test_a_refresh_leads_to_a_wait_only_if_a_workload_was_deleted(cluster):
     engine.refresh()
     assert not engine.previewed(wanted())
 
-    del cluster.objects["/apis/apps/v1/daemonsets/cilium"]
+    del cluster.objects[f"{APPS}/daemonsets/cilium"]
     engine.refresh()
     assert engine.previewed(wanted())
 
@@ -410,6 +410,7 @@ def test_the_progress_begins_with_the_cause_from_an_event(cluster, monkeypatch):
     cluster.workload("DaemonSet", "addon", 2)
     message = 'Error creating: pods "addon-" is forbidden: no PriorityClass with name x was found'
     event = {"reason": "FailedCreate", "message": message, "lastTimestamp": "2026"}
+    event["involvedObject"] = {"uid": "addon"}
     cluster.add(f"{SYSTEM}/events", {"metadata": {"name": "event"}, **event})
     error_of()
 

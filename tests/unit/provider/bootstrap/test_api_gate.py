@@ -4,21 +4,20 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
 from oxide_components.provider.bootstrap import api_gate, api_gate_props, fail_over
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
 from tests.support.clock import Clock
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.stored_objects import APPS, NODES, SYSTEM, StoredObjects
 
-INVENTORY = "talos-bootstrap-manifests-inventory"
+INVENTORY = f"{SYSTEM}/configmaps/talos-bootstrap-manifests-inventory"
 FIRST = "https://192.0.2.1:6443"
 SECOND = "https://192.0.2.2:6443"
 
 
 class _Api(KubernetesApi):
     queried_servers: list[str]
-    nodes: list[str]
-    deleted: list[str]
     down: set[str] | None = None
 
     def __init__(self, _kubeconfig: str, _timeout: float = 10) -> None:
@@ -29,22 +28,6 @@ class _Api(KubernetesApi):
         if self.down is not None:
             return "timed out" if server in self.down else None
         return "etcd" if len(self.queried_servers) == 1 else None
-
-    def items(self, path: str) -> list[dict[str, Any]]:
-        if path.endswith("/volumeattachments"):
-            node_by_attachment = {"csi-1": "demo-cp-1", "csi-2": "demo-old-cp-1"}
-            return [
-                {"metadata": {"name": k}, "spec": {"nodeName": v}}
-                for k, v in node_by_attachment.items()
-            ]
-        return [{"metadata": {"name": name}} for name in self.nodes]
-
-    def delete_node(self, name: str) -> None:
-        self.nodes.remove(name)
-
-    def call(self, method: str, path: str, *_: object) -> None:
-        assert method == "DELETE"
-        self.deleted.append(path.rpartition("/")[2])
 
 
 @pytest.fixture
@@ -58,6 +41,11 @@ def queried_servers(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
     this_run().has_program = True
     return _Api.queried_servers
+
+
+@pytest.fixture(autouse=True)
+def store(monkeypatch: pytest.MonkeyPatch) -> StoredObjects:
+    return StoredObjects(monkeypatch)
 
 
 def _props(**more: Any) -> dict[str, Any]:
@@ -86,29 +74,34 @@ def test_a_new_kubeconfig_is_no_reason_to_wait() -> None:
 
 
 def test_a_restore_deletes_node_objects_that_the_new_cluster_does_not_declare(
-    queried_servers: list[str],
+    queried_servers: list[str], store: StoredObjects
 ) -> None:
-    _Api.deleted = []
-    _Api.nodes = ["demo-cp-1", "demo-old-cp-1", "demo-worker-1", "demo-worker-2", "other-cp-1"]
+    for name in ("demo-cp-1", "demo-old-cp-1", "demo-worker-1", "demo-worker-2", "other-cp-1"):
+        store.add(NODES, {"metadata": {"name": name}})
+    for name, node in (("csi-1", "demo-cp-1"), ("csi-2", "demo-old-cp-1")):
+        store.add(ATTACHMENTS, {"metadata": {"name": name}, "spec": {"nodeName": node}})
     declared_nodes = ["demo-cp-1", "demo-worker-1"]
 
     DictLifeCycle(ApiGateLifeCycle()).create(
         _props(cluster_name="demo", restore_from="./etcd.db", nodes=declared_nodes)
     )
 
-    assert _Api.nodes == declared_nodes
-    assert _Api.deleted == ["csi-2", INVENTORY, "kube-proxy", "kube-flannel"]
+    assert list(store.named(NODES)) == declared_nodes
+    assert [path for path in store.paths_of("DELETE") if not path.startswith(NODES)] == [
+        f"{ATTACHMENTS}/csi-2",
+        INVENTORY,
+        f"{APPS}/daemonsets/kube-proxy",
+        f"{APPS}/daemonsets/kube-flannel",
+    ]
 
 
 def test_a_restore_deletes_the_old_cloud_controller_if_the_add_on_is_enabled(
-    queried_servers: list[str],
+    queried_servers: list[str], store: StoredObjects
 ) -> None:
-    _Api.deleted = []
-    _Api.nodes = []
     props = _props(cluster_name="demo", restore_from="./etcd.db", addons=["cloudController"])
     DictLifeCycle(ApiGateLifeCycle()).create(props)
 
-    assert "hcloud-cloud-controller-manager" in _Api.deleted
+    assert f"{APPS}/daemonsets/hcloud-cloud-controller-manager" in store.paths_of("DELETE")
 
 
 class _Runs:

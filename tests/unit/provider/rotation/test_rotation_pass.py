@@ -24,6 +24,7 @@ from tests.support.certificates import kubeconfig
 from tests.support.dict_life_cycle import this_run
 from tests.support.engine import Engine, FailedError
 from tests.support.hetzner_steps import client, new_server
+from tests.support.stored_objects import NODES, StoredObjects
 
 ORIGINAL = {name: throwaway_secrets()["certs"][name] for name in AUTHORITIES}
 KUBECONFIG = kubeconfig(300, "192.0.2.1")
@@ -44,13 +45,11 @@ class Stack:
         self.settings = {"cluster_name": "demo", "generation": 2, "first_generation": 1}
         self.stages: dict[str, str | None] = {"own": None, "other": None}
         self.down: set[str] = set()
-        self.config_map: Any = None
-        self.deleted: list[str] = []
-        self.is_unreachable = False
+        self.store = StoredObjects(monkeypatch)
+        self.store.before_request = self._register_nodes
         self.members = [etcd.Member(id="a1", name="own", address="10.0.0.11")]
         monkeypatch.setattr(etcd, "members", lambda *_: self.members)
         monkeypatch.setattr(progress, "Talosctl", nullcontext)
-        monkeypatch.setattr(KubernetesApi, "request_to", self._answer)
         monkeypatch.setattr(authorities, "_api", lambda *_: KubernetesApi(KUBECONFIG))
         monkeypatch.setattr(rotation_pass, "PATIENCE", 0)
 
@@ -69,17 +68,11 @@ class Stack:
         self.last.up({**self.settings, **OWN, "stage": stage})
         return stage
 
-    def _answer(self, _: str, method: str, path: str, body: Any, *__: object) -> tuple[int, bytes]:
-        if self.is_unreachable:
-            raise TimeoutError("timed out")
-        response: Any = {"items": []}
-        if path == "/api/v1/nodes":
-            response = {"items": list(map(self._node, self.stages))}
-        elif method == "DELETE":
-            self.deleted.append(path)
-        elif "configmaps" in path:
-            response = self.config_map = body or self.config_map
-        return (200, json.dumps(response).encode()) if response else (404, b"{}")
+    def _register_nodes(self, _method: str, _path: str) -> None:
+        for name in self.store.named(NODES).keys() - self.stages.keys():
+            del self.store.objects[f"{NODES}/{name}"]
+        for name in self.stages:
+            self.store.add(NODES, self._node(name))
 
     def _node(self, name: str) -> dict[str, Any]:
         ready = {"type": "Ready", "status": str(name not in self.down)}
@@ -166,10 +159,10 @@ def test_servers_that_are_not_nodes_block_no_pass(stack: Stack, cloud: Client) -
 
 def test_no_pass_starts_in_a_cluster_that_needs_repair(stack: Stack) -> None:
     stack.up()
-    stack.is_unreachable = True
+    stack.store.unreachable.add("https://192.0.2.1:6443")
     assert stack.start() == "2-accept"
 
-    stack.is_unreachable = False
+    stack.store.unreachable.clear()
     stack.down = {"own"}
     with pytest.raises(FailedError, match="not all nodes are Ready: own"):
         stack.up()
@@ -204,9 +197,9 @@ def test_a_new_cluster_never_gets_the_cas_of_its_secrets_file(stack: Stack) -> N
 def test_the_last_pass_deletes_only_the_config_map_with_the_old_ca(stack: Stack) -> None:
     stack.up()
     stack.up()
-    assert stack.deleted == []
+    assert stack.store.paths_of("DELETE") == []
 
     assert stack.up() == "2"
-    assert stack.deleted == [
+    assert stack.store.paths_of("DELETE") == [
         "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication"
     ]
