@@ -35,6 +35,7 @@ class ObjectStorage(ThreadingHTTPServer):
     Attributes:
         buckets: Objects of each bucket.
         dropped_bytes: Number of bytes that are silently dropped from the end of each upload.
+        corrupts: Whether each upload is changed before its Content-MD5 is compared.
         refuses: An error code for every upload, such as QuotaExceeded. Empty for none.
         secret_key: The key that signatures are checked with.
         requests: Method and path of every request.
@@ -46,6 +47,7 @@ class ObjectStorage(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.buckets: dict[str, dict[str, bytes]] = {name: {} for name in buckets}
         self.dropped_bytes = 0
+        self.corrupts = False
         self.refuses = ""
         self.secret_key = SECRET_KEY
         self._uploads = 0
@@ -85,6 +87,8 @@ class _Handler(BaseHTTPRequestHandler):
             return
         if self.headers["x-amz-content-sha256"] == _IN_CHUNKS:
             body = b"".join(chunk for _, chunk in _chunks(body))
+        if self.server.corrupts:
+            body = body[::-1]
         if self.headers.get("Content-MD5", checksum := _checksum(body)) != checksum:
             self._respond_with_error(400, "BadDigest")
             return

@@ -1,16 +1,10 @@
 """Downloads and the Hetzner client trust the system's CAs too, and ignore ~/.netrc."""
 
 import gzip
-import ssl
-from datetime import UTC, datetime, timedelta
 from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer, SimpleHTTPRequestHandler
-from ipaddress import ip_address
 
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from oxide_components.clients.downloads import download
 from oxide_components.clients.hetzner.api import explained
@@ -18,6 +12,7 @@ from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.errors import OxideError
 from oxide_components.provider.identity import admin_address
 from tests.support.serving import serving
+from tests.support.tls import enable_tls, new_certificate
 
 ADDRESS = "93.184.216.34"
 
@@ -25,26 +20,14 @@ ADDRESS = "93.184.216.34"
 @pytest.fixture(autouse=True)
 def certificate(tmp_path, monkeypatch):
     """The certificate of a local address service, on a system with an empty trust store."""
-    key = Ed25519PrivateKey.generate()
-    name = x509.Name.from_rfc4514_string("CN=service")
-    start = datetime.now(UTC) - timedelta(1)
-    builder = x509.CertificateBuilder(name, name, key.public_key(), 1, start, start + timedelta(2))
-    hosts = x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))])
-    file = tmp_path / "service.pem"
-    file.write_bytes(
-        builder.add_extension(hosts, critical=False).sign(key, None).public_bytes(Encoding.PEM)
-        + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-    )
+    file = new_certificate(tmp_path / "service.pem")
     for variable in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
         monkeypatch.setenv(variable, str(tmp_path / "missing"))
     for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         monkeypatch.delenv(variable, raising=False)
     (tmp_path / "hush").write_text(ADDRESS)
     server = HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path))
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(file)
-    server.socket = context.wrap_socket(server.socket, server_side=True)
-    url = f"https://127.0.0.1:{server.server_port}/hush"
+    url = f"{enable_tls(server, file)}/hush"
     monkeypatch.setattr(admin_address, "_IPV4_SERVICE", url)
     with serving(server):
         yield str(file)

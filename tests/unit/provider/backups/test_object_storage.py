@@ -144,3 +144,12 @@ def _upload_error(file: Path, bucket: Bucket) -> str:
     with pytest.raises(OxideError) as raised:
         keep(file, bucket)
     return str(raised.value)
+
+
+def test_an_upload_that_is_corrupted_is_not_stored(storage: ObjectStorage, file: Path) -> None:
+    storage.corrupts = True
+
+    with pytest.raises(OxideError, match="BadDigest"):
+        keep(file, _bucket(storage))
+
+    assert storage.buckets["backups"] == {}
