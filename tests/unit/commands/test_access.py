@@ -161,3 +161,9 @@ def test_a_cluster_without_a_uid_is_identified_by_its_ca() -> None:
 
     assert run_access(old) != run_access(other)
     assert run_access(old) == run_access(old)
+
+
+def test_the_directories_of_the_credentials_are_private() -> None:
+    kubeconfig = run_access(Stack("file:///one", "a"))
+
+    assert {folder.stat().st_mode & 0o777 for folder in kubeconfig.parents[:2]} == {0o700}

@@ -20,11 +20,13 @@ from oxide_components.commands.survey import verify_leftovers
 from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH
 from oxide_components.commands.verify import billed
 from oxide_components.commands.verify.checks import Check
+from oxide_components.commands.verify.pods import Namespace
 from oxide_components.common.process import progress
 from oxide_components.provider.backups.schedule import last_due
 from tests.support.etcd_files import etcd_data, etcd_snapshot
 from tests.support.object_storage import ACCESS_KEY, SECRET_KEY, ObjectStorage, object_storage
-from tests.support.stored_objects import APPS
+from tests.support.pod_security import missing_restrictions
+from tests.support.stored_objects import APPS, StoredObjects
 from tests.support.surveyed_cluster import NAMES
 from tests.support.verified_cluster import NO_RESPONSE, VerifiedCluster
 
@@ -462,3 +464,15 @@ def test_the_volume_check_deletes_no_pod_of_another_namespace(demo: VerifiedClus
 
     assert "written on demo-worker-2" in demo.verify("volume", options=("--billed",))["volume"]
     assert f"{pods}/write-demo-worker-2" in demo.objects
+
+
+def test_a_test_pod_is_unprivileged_and_has_no_token() -> None:
+    store = StoredObjects()
+
+    Namespace(store.client(), "busybox").start("client", "demo-worker-1", "true")
+
+    (pod,) = store.named(f"{NAMESPACE_PATH}/pods").values()
+    assert missing_restrictions(pod["spec"]) == []
+    assert pod["spec"]["automountServiceAccountToken"] is False
+    labels = store.objects[NAMESPACE_PATH]["metadata"]["labels"]
+    assert labels["pod-security.kubernetes.io/enforce"] == "restricted"

@@ -216,3 +216,11 @@ def test_a_setting_reaches_every_kubelet_and_a_pool_keeps_its_taints() -> None:
     for node in ("demo-cp-1", "demo-worker-1", "demo-db-1"):
         assert kubelets[node]["extraArgs"] == {"rotate-server-certificates": "true"}
     assert kubelets["demo-db-1"]["extraConfig"] == {"registerWithTaints": WORKER.taints}
+
+
+def test_workload_isolation_is_enabled_on_nodes_of_both_roles() -> None:
+    cluster = ClusterFacts(**CLUSTER, workload_isolation=True)
+    profile = {"apiVersion": "v1alpha1", "kind": "SecurityProfileConfig", "workloadIsolation": True}
+
+    assert profile in control_plane_documents(cluster, CONTROL_PLANE)
+    assert profile in worker_documents(cluster, WORKER)
