@@ -1,15 +1,20 @@
 """No resource gets a value of a secret setting as a plain input, which the state would show."""
 
 import re
+from unittest.mock import Mock
 
 import pytest
 from google.protobuf.json_format import MessageToDict
 from pulumi.runtime import rpc
 
-from oxide_components import Cluster
+from oxide_components import CiliumRelease, Cluster, ControlPlane
+from oxide_components.common.facts.naming import TYPE_WORKER_POOL
 from oxide_components.engine.compression import unpack
+from oxide_components.engine.servicer import ComponentInputs
+from oxide_components.programs import languages
+from oxide_components.provider.machine_config.config_validation import unpacked_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.recording import Recorder, record
+from tests.support.recording import Recorder, record, resolve
 from tests.support.stack_values import raw
 
 MARK = re.compile(r"zq[a-z]+")
@@ -89,3 +94,60 @@ def test_no_secret_is_a_plain_input(setting, monkeypatch):
     assert secrets <= _marks(inputs)
     for resource, properties in inputs.items():
         assert not secrets & _marks([resource, properties], with_secrets=False), resource
+
+
+@pytest.mark.usefixtures("no_hetzner")
+def test_the_keys_that_providers_return_are_secret_wherever_they_are_stored():
+    clusters = []
+    args = {"admin_cidrs": ["203.0.113.7/32"], "control_planes": 1, "workers": 0}
+
+    recorder = record(lambda: clusters.append(Cluster("prod", args)))
+
+    (secrets,) = recorder.of_type("talos:machine/secrets:Secrets")
+    (server,) = recorder.of_type("hcloud:index/server:Server")
+    assert secrets.secret_outputs >= {"machineSecrets", "clientConfiguration"}
+    assert "userData" in server.secret_inputs & server.secret_outputs
+    for name in ("kubeconfig", "talosconfig", "join"):
+        _, is_secret = resolve(clusters[0].outputs[name])
+        assert is_secret, name
+
+
+def test_a_repository_with_a_login_is_a_secret_input_of_a_standalone_release():
+    args = {"version": "1.19.6", "values": {}, "repository": "https://me:zqlogin@example.com"}
+
+    recorder = record(lambda: CiliumRelease("x", args))
+
+    (release,) = recorder.of_type("kubernetes:helm.sh/v3:Release")
+    assert "repositoryOpts" in release.secret_inputs
+
+
+def test_the_patches_of_a_standalone_component_are_validated_as_secrets(
+    cluster_args, client_configuration
+):
+    args = {
+        "cluster": {**cluster_args, "config_patches": [_patch("zqall")]},
+        "config_patches": [_patch("zqown")],
+        "client_configuration": client_configuration,
+        "server_type": "cx33",
+        "location": "nbg1",
+        "image_id": "4711",
+        "subnet_id": "1-10.0.0.0/24",
+        "firewall_ids": [78],
+    }
+
+    check = record(lambda: ControlPlane("cp", args)).named("cp-config-check")
+
+    (profile,) = unpacked_profiles(check.inputs["node_profiles"])
+    assert [patch.is_secret for patch in profile.patches if "zq" in patch.text] == [True, True]
+
+
+def test_a_pool_in_another_language_gets_its_join_as_a_secret(join, monkeypatch):
+    pool = Mock()
+    monkeypatch.setattr(languages, "WorkerPool", pool)
+    inputs = ComponentInputs(join=join, count=1)
+    inputs.plain = dict(inputs)
+
+    record(lambda: languages.construct("db", TYPE_WORKER_POOL, inputs, None))
+
+    _, args, _ = pool.call_args.args
+    assert resolve(args["join"]) == (join, True)
