@@ -16,6 +16,7 @@ from pulumi.provider.server import ProviderServicer
 from pulumi.runtime import proto, rpc
 from pulumi.runtime.proto import provider_pb2, status_pb2
 
+from oxide_components.common.formats.urns import type_of
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.private_names import require
 from oxide_components.common.process.progress import (
@@ -197,7 +198,7 @@ class Servicer(ProviderServicer):
             # Raise instead of returning check failures, to which Pulumi appends a stack trace.
             raise OxideError("\n".join(reasons))
         if olds:
-            for warning in self._update_warnings(_type_of(request.urn), olds, news):
+            for warning in self._update_warnings(type_of(request.urn), olds, news):
                 log_warning(request.urn, warning)
         return proto.CheckResponse(inputs=_recorded(life_cycle, news))
 
@@ -274,7 +275,7 @@ class Servicer(ProviderServicer):
         return f"{type(error).__name__}: {error}"
 
     def _life_cycle(self, request: Any) -> LifeCycle[Any]:
-        kind = getattr(request, "tok", "") or _type_of(request.urn)
+        kind = getattr(request, "tok", "") or type_of(request.urn)
         if (life_cycle := self._life_cycles().get(kind)) is None:
             raise OxideError(f"{kind} is not a resource type of this version of the plugin")
         return life_cycle
@@ -295,10 +296,6 @@ class Servicer(ProviderServicer):
             values |= rpc.deserialize_properties(struct, keep_unknowns=True)
         props: P = load(life_cycle.kind, {**values, "urn": request.urn, "run": self._run})
         return props
-
-
-def _type_of(urn: str) -> str:
-    return urn.split("::")[2].rpartition("$")[2]
 
 
 def _credentials_in(inputs: Any) -> Any:

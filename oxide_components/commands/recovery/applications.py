@@ -68,7 +68,7 @@ def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
 def _wait_for_providers(deployment: Mapping[str, Any]) -> None:
     if not comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):
         raise OxideError(
-            "The charts still cannot reach the Kubernetes API. If they have their own provider, "
-            "make them depend on the cluster, and run `oxide recover`. Otherwise run "
-            "`oxide diagnose`"
+            "The first update has not restored the Kubernetes API. Fix its errors above, or follow "
+            "`oxide diagnose`. If a chart has stopped the update early, make it depend on the "
+            "cluster. Then run `oxide recover`"
         )

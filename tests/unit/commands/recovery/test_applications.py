@@ -29,14 +29,17 @@ CILIUM = f"{STACK}oxide:index:Cluster$kubernetes:helm.sh/v3:Release::cilium"
 VOLUME = f"{STACK}hcloud:index/volume:Volume::"
 GATEWAY = f"{STACK}hcloud:index/server:Server::gateway"
 NAMESPACE = f"{STACK}kubernetes:core/v1:Namespace::shop"
+RELEASE = f"{STACK}kubernetes:helm.sh/v3:Release::database"
 CHART = f"{STACK}kubernetes:helm.sh/v4:Chart"
 
-REPAIRED = [POOL, f"{NODE}1", CILIUM, GATEWAY]
-UNREACHED = [f"{NODE}10", f"{VOLUME}precious", f"{CHART}::shop"]
+REPAIRED = [GATEWAY, POOL, f"{NODE}1", CILIUM]
+UNREACHED = [f"{NODE}10", f"{VOLUME}precious", f"{CHART}::shop", f"{GATEWAY}-2", RELEASE]
 
 
 def _resource(urn):
-    return {"urn": urn, "type": urn.split("::")[2].split("$")[-1], "custom": urn != POOL}
+    type_token = urn.split("::")[2].split("$")[-1]
+    dependencies = [GATEWAY] if urn.startswith(NODE) else []
+    return {"urn": urn, "type": type_token, "custom": urn != POOL, "dependencies": dependencies}
 
 
 def _write_state(*more):
@@ -44,8 +47,7 @@ def _write_state(*more):
     Path("state.json").write_text(json.dumps({"deployment": {"resources": resources}}))
 
 
-def _write_preview(*errors):
-    reached = [*REPAIRED, NAMESPACE]
+def _write_preview(*errors, reached=(*REPAIRED, NAMESPACE)):
     steps = [{"op": "update", "urn": urn, "newState": _resource(urn)} for urn in reached]
     diagnostics = [{"severity": "error", "message": error} for error in errors]
     diagnostics.append({"severity": "info", "urn": f"{NODE}1", "message": "drained, rebooted"})
@@ -75,7 +77,8 @@ def test_the_first_update_changes_only_what_was_listed(pulumi, capsys):
 
     first, second = _updates()
     excludes = parse_command(first).excludes
-    urns = [*REPAIRED, *UNREACHED, NAMESPACE, f"{VOLUME}renamed"]
+    moved = [urn.replace(STACK, f"{STACK}shop:index:App$") for urn in UNREACHED]
+    urns = [*REPAIRED, *UNREACHED, *moved, NAMESPACE, f"{VOLUME}renamed", f"{RELEASE}-renamed"]
     assert [urn for urn in urns if not matches_urn(excludes, urn)] == REPAIRED
     assert "--skip-preview" not in second
     assert not parse_command(second).excludes
@@ -91,6 +94,15 @@ def test_the_first_update_keeps_the_old_object_of_a_replacement(pulumi):
     update_during_outage(pulumi, confirmed=True)
 
     assert matches_urn(parse_command(_updates()[0]).excludes, GATEWAY)
+
+
+def test_the_first_update_creates_no_object_of_a_new_type(pulumi):
+    _write_preview(UNREACHABLE, reached=[f"{NODE}1"])
+
+    update_during_outage(pulumi, confirmed=True)
+
+    patch = f"{STACK}kubernetes:core/v1:ConfigMapPatch::new"
+    assert matches_urn(parse_command(_updates()[0]).excludes, patch)
 
 
 def test_thousands_of_objects_need_one_pattern(pulumi):
