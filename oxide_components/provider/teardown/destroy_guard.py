@@ -248,8 +248,8 @@ def with_state_advice(refusal: str, state: StackState, guard_urn: str) -> str:
     if state.resources and naming.KUBERNETES_PROVIDER not in types:
         return refusal
     return (
-        f"{refusal}\n  If Pulumi lists objects with `kubernetes_options` as deleted, they have only "
-        "left the state. To keep the cluster, see docs/troubleshooting.md#adopting-existing-objects"
+        f"{refusal}\n  Only if Pulumi lists your Kubernetes objects as deleted, although the "
+        "cluster still has them, follow docs/troubleshooting.md#adopting-existing-objects"
     )
 
 

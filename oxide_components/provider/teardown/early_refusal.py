@@ -9,9 +9,10 @@ resources are deleted, or dropped from the state if they have `deleted_with`. Th
 import json
 import shlex
 
+from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.command_line import EngineCommand, engine_command
-from oxide_components.engine.deletion_scope import StateResource
+from oxide_components.engine.deletion_scope import StateResource, with_dependencies
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
@@ -63,12 +64,18 @@ def _protection_refusal(
         for resource in state.resources
         if resource.get("protect") and resource["urn"] in state.scope.urns
     ]
-    if not protected or command.runs_program:
+    if command.runs_program:
+        # The program has disabled the protection that the state still has for the cluster.
+        protected = [urn for urn in protected if not is_in_oxide(urn)]
+    if not protected:
         return None
-    return (
-        "Nothing was deleted, because the stack has protected resources. To let a destroy delete "
-        f"them and their data, run `pulumi state unprotect {shlex.join(protected)}`"
-    )
+    sentences = ["Nothing was deleted, because the stack has protected resources"]
+    # The option would otherwise keep a cluster, and delete its applications.
+    if not any(map(is_in_oxide, with_dependencies(protected, state.resources))):
+        sentences.append("To keep them, run `pulumi destroy --exclude-protected`")
+    unprotect = f"pulumi state unprotect {shlex.join(protected)}"
+    sentences.append(f"To let a destroy delete them and their data, run `{unprotect}`")
+    return ". ".join(sentences)
 
 
 def _readable_props(guard: StateResource, run: Run) -> DestroyGuardProps | None:

@@ -15,6 +15,7 @@ from oxide_components.plugin import check_destroy
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
+GUARD = "oxide:index:DestroyGuard::guard"
 ENCRYPTED = {**SECRET_SIGNATURE, "ciphertext": "v1:abc"}
 
 
@@ -40,10 +41,10 @@ class Stack:
             "stack": "shop.prod",
             "history": ENCRYPTED,
         }
-        self.guard = self.add("guard", "oxide:index:DestroyGuard", inputs=inputs, parent="cluster")
+        self.guard = self.add(GUARD, "oxide:index:DestroyGuard", inputs=inputs, parent="cluster")
         self.guard.update(provider="oxide::1", dependencies=["network"])
         self.add("inside", "pulumi:providers:kubernetes", provider="")
-        self.namespace = self.add("shop", "kubernetes:core/v1:Namespace", dependencies=["guard"])
+        self.namespace = self.add("shop", "kubernetes:core/v1:Namespace", dependencies=[GUARD])
         self._executable = directory / "pulumi"
         self._monkeypatch = monkeypatch
 
@@ -102,8 +103,17 @@ def test_the_program_can_unprotect_the_cluster_during_the_destroy(stack):
 def test_a_protected_resource_of_the_program_refuses_the_destroy(stack):
     stack.add("my data", "hcloud:index/volume:Volume", protect=True)
 
-    assert "`pulumi state unprotect 'my data'`" in stack.refusal()
+    assert "`pulumi state unprotect 'my data'`" in stack.refusal("destroy --run-program")
+    assert "`pulumi destroy --exclude-protected`" in stack.refusal()
     assert stack.refusal("destroy --exclude-protected") == ""
+
+
+def test_excluding_a_protected_application_is_not_advised(stack):
+    """It would keep the cluster, and delete all other applications."""
+    stack.namespace["protect"] = True
+
+    assert "`pulumi state unprotect shop`" in stack.refusal()
+    assert "--exclude-protected" not in stack.refusal()
 
 
 def test_an_obstacle_refuses_the_destroy_and_names_the_way_back(stack):
