@@ -25,7 +25,7 @@ _ENDING = "is terminating"
 _FIX = (
     "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
     "If this program declares them, deploy that change first: `pulumi up --target '**::NAME'`, "
-    "with the name of the resource. "
+    "where NAME is the updated object or release in the preview. "
     "If pods need longer to stop, increase rollout.drainTimeout"
 )
 

@@ -12,7 +12,12 @@ from oxide_components.clients.talos.controllers import FIX
 from oxide_components.commands.state.deployment import renders_charts
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
-from oxide_components.common.facts.firewall_rules import FOR_CURRENT, OPEN_FIREWALL, covers_port
+from oxide_components.common.facts.firewall_rules import (
+    FOR_CURRENT,
+    OPEN_FIREWALL,
+    OPEN_FIREWALL_WITH_CHARTS,
+    covers_port,
+)
 from oxide_components.common.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.errors import listed
@@ -37,8 +42,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     admitted = survey.cluster.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
     if renders_charts(survey.cluster.deployment):
-        # Charts fail even a targeted preview. This command includes a refresh.
-        open_it = "`oxide recover`"
+        open_it = f"`{OPEN_FIREWALL_WITH_CHARTS}`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
         step = f"run {open_it.replace('--target', '--refresh --target')}"

@@ -70,6 +70,9 @@ Never reword this or `FOR_ADMINISTRATORS`: a rule has no labels, so stored rules
 OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
 """The command that updates only the firewalls. It works even if the cluster is unreachable."""
 
+OPEN_FIREWALL_WITH_CHARTS: Final = "pulumi up --target '**oxide:index:Firewall$**' --skip-preview"
+"""Charts fail even a targeted preview. Without one, the program's own firewalls must not match."""
+
 _WIDE: Final = {4: 2**24, 6: 2**112}
 """
 The size of an IPv4 /8 and of an IPv6 /16, by IP version. CIDRs that cover at least this many

@@ -9,7 +9,12 @@ from collections.abc import Callable, Iterable, Sequence
 import pulumi
 
 from oxide_components.clients.downloads import download
-from oxide_components.common.facts.firewall_rules import CURRENT, OPEN_FIREWALL, covers_port
+from oxide_components.common.facts.firewall_rules import (
+    CURRENT,
+    OPEN_FIREWALL,
+    OPEN_FIREWALL_WITH_CHARTS,
+    covers_port,
+)
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.common.mocked import ADDRESS, is_offline
@@ -105,8 +110,8 @@ def closed_firewall_warning(project: Project, temporary: Sequence[str]) -> str |
             if address := stranger_address([*allowed, *temporary], _fetch):
                 return (
                     f"the firewall does not allow your address {address} yet, and a refresh cannot "
-                    f"change firewall rules. Run `{OPEN_FIREWALL}`, or `oxide recover` if a chart "
-                    "fails its preview. Then refresh again"
+                    f"change firewall rules. Run `{OPEN_FIREWALL}`, or if a chart fails its preview, "
+                    f"`{OPEN_FIREWALL_WITH_CHARTS}`. Then refresh again"
                 )
     return None
 

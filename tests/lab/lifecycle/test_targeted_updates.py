@@ -12,7 +12,7 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.commands.recovery import recover
 from oxide_components.commands.state.stack import PulumiCli
-from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
+from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL, OPEN_FIREWALL_WITH_CHARTS
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from tests.lab.helpers.packages import git
 from tests.lab.helpers.stacks import TRACEBACK, Stack
@@ -48,7 +48,7 @@ PENDING = {
 UPDATES = [
     OPEN_FIREWALL,
     "pulumi up --refresh --target '**Firewall**'",
-    "pulumi up --skip-preview --suppress-outputs --target '**Firewall**'",
+    OPEN_FIREWALL_WITH_CHARTS,
     "pulumi up --target '**::NAME'",
     "pulumi up --target '**::cluster-cloud-cleanup'",
 ]

@@ -1,6 +1,6 @@
 """
 A program with its own objects and charts goes through each repair, with the printed or documented
-commands. The tests build on each other.
+commands. The tests build on each other. `-n 3 --dist loadgroup` runs three clusters at a time.
 """
 
 import os
@@ -35,7 +35,10 @@ from tests.lab.helpers.rotation import GENERATION_SETTING, refresh_credentials
 from tests.lab.helpers.stacks import run_shell
 from tests.support import ROOT
 
+pytestmark = pytest.mark.xdist_group("applications")
+
 RECIPES = {"options": OPTIONS, "provider": OWN_PROVIDER}
+GROUPS = [pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in RECIPES]
 MANUAL = (ROOT / "docs" / "troubleshooting.md").read_text()
 CSI = {"addons.csi.chart": "./lab/charts/hcloud-csi"}
 
@@ -46,6 +49,7 @@ app = pulumi.Config("app")
 for volume in ["kept", "spare"][: app.get_int("volumes") or 2]:
     volume_name = f"{pulumi.get_stack()}-{volume}"
     hcloud.Volume(f"{volume}-volume", name=volume_name, size=10, location="nbg1")
+    hcloud.Firewall(f"{volume}-firewall", name=volume_name)
 
 metadata = {"name": "data", "namespace": shop, "annotations": {"pulumi.com/skipAwait": "true"}}
 claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
@@ -101,7 +105,7 @@ kubernetes.policy.v1.PodDisruptionBudget("web-budget", spec=budget, opts=inside)
 """
 
 
-@pytest.fixture(scope="module", params=RECIPES)
+@pytest.fixture(scope="module", params=GROUPS)
 def stack(request, new_stack):
     stack = new_stack(request.param, controlPlanes=3, workers=0, **CSI)
     _deploy(stack, RECIPES[request.param])
@@ -178,6 +182,19 @@ def _repair(stack, command):
     stack.up()
 
 
+def _open_firewall(stack, command):
+    """Run a command without a preview while a rename and two deletions are pending."""
+    _rename(stack, "shop-renamed")
+    stack.set("app:volumes", 1)
+
+    _run(stack, command)
+
+    assert _volume(stack, "spare")
+    assert stack.cloud.firewalls.get_by_name(f"{stack.name}-spare")
+    _rename(stack, "shop")
+    stack.unset("app:volumes")
+
+
 def _server(stack, index):
     return stack.cloud.servers.get_by_name(f"{stack.name}-cp-{index}")
 
@@ -208,11 +225,11 @@ def _adopt_all(stack):
     _run(stack, _manual_command("PULUMI_K8S_UPSERT").partition(" --target")[0])
 
 
-def _follow_diagnosis(stack, problem):
+def _advice(stack, problem):
     diagnosis = stack.diagnose().stdout
     advice = re.search(f"{problem}[^`]*`([^`]*)`", diagnosis)
     assert advice, diagnosis
-    _repair(stack, advice[1])
+    return advice[1]
 
 
 def _assert_deploys(stack, text, *kubectl_options):
@@ -296,7 +313,7 @@ def test_a_deleted_control_plane_is_created_again(stack):
     with _keeping_applications(stack):
         _server(stack, 1).delete().wait_until_finished()
         stack.set("app:text", "recreated")
-        _follow_diagnosis(stack, "has no server at Hetzner")
+        _repair(stack, _advice(stack, "has no server at Hetzner"))
 
     assert len(stack.consistent_nodes()) == 3
     assert deployed_texts(stack) == ["recreated"] * 3
@@ -317,7 +334,7 @@ def test_a_firewall_that_was_closed_at_hetzner_is_opened(stack):
     with _keeping_applications(stack):
         for action in firewall.set_rules([]):
             action.wait_until_finished()
-        _follow_diagnosis(stack, "was changed outside Pulumi")
+        _open_firewall(stack, _advice(stack, "was changed outside Pulumi"))
 
 
 def test_a_new_admin_address_is_allowed(stack):
@@ -326,8 +343,8 @@ def test_a_new_admin_address_is_allowed(stack):
         locked_out = stack.run("up", "--yes", "--target", "**Firewall**")
         assert UNREACHABLE in locked_out.text
         command = _manual_command("pulumi config set adminCidrs")
-        _run(stack, command.replace("<your address>/32", "127.0.0.0/8"), error=UNREACHABLE)
-        _repair(stack, "bin/oxide recover")
+        _run(stack, command.partition(" && ")[0].replace("<your address>/32", "127.0.0.0/8"))
+        _open_firewall(stack, _manual_command(r"pulumi up --target '\*\*oxide"))
         _assert_deploys(stack, "allowed")
 
 
@@ -450,7 +467,9 @@ def test_objects_that_a_destroy_has_dropped_from_the_state_are_adopted(single):
         _adopt_all(single)
         single.set("app:text", "adopted")
         _run(single, "pulumi up --skip-preview", error='conflict with "pulumi-kubernetes')
-        _run(single, _manual_command("PULUMI_K8S_ENABLE_PATCH_FORCE"))
+        for name in ("shop-chart:shop/chart", "shop-manifest:shop/manifest"):
+            _run(single, _manual_command("PULUMI_K8S_ENABLE_PATCH_FORCE", name))
+        single.up()
 
     assert deployed_texts(single) == ["adopted"] * 3
 

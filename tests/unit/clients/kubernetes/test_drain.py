@@ -206,7 +206,7 @@ def test_a_drain_timeout_names_the_blocked_pod_and_its_pdb() -> None:
         "timed out waiting for the drain after 5 s: pod default/held (The disruption budget web needs 3). "
         "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
         "If this program declares them, deploy that change first: `pulumi up --target '**::NAME'`, "
-        "with the name of the resource. "
+        "where NAME is the updated object or release in the preview. "
         "If pods need longer to stop, increase rollout.drainTimeout"
     )
 
