@@ -13,6 +13,7 @@ from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 from tests.lab.helpers.documented_restore import restore_commands, run_documented, take_snapshot
+from tests.lab.helpers.inline_manifests import NAMESPACE_PATCH
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.pod_readiness import assert_ready_is_restored
 from tests.lab.helpers.real_nodes import (
@@ -37,6 +38,24 @@ __all__ = ["real_lab"]
 
 pytestmark = needs_real_nodes
 
+PATCH = "talos.patches.controlPlanes[1]"
+FAILURE = "Talos cannot apply"
+
+BAD_MANIFEST = {"cluster": {"inlineManifests": [{"name": "broken", "contents": "kind: ["}]}}
+BAD_PROVIDERS = {
+    "apiVersion": "kubelet.config.k8s.io/v1",
+    "kind": "CredentialProviderConfig",
+    "providers": [
+        {
+            "apiVersion": "credentialprovider.kubelet.k8s.io/v1",
+            "name": "helper",
+            "matchImages": ["registry.invalid"],
+            "defaultCacheDuration": "1d",
+        }
+    ],
+}
+BAD_KUBELET = {"machine": {"kubelet": {"credentialProviderConfig": BAD_PROVIDERS}}}
+
 
 @pytest.fixture(scope="module")
 def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
@@ -55,6 +74,11 @@ def test_all_nodes_run_the_real_talos(stack: Stack) -> None:
         assert node_info["osImage"] == f"Talos ({DEFAULT_TALOS_VERSION})"
         assert node_info["containerRuntimeVersion"].startswith("containerd://")
     assert "RUNNING" in stack.talosctl("-n", "10.0.0.11", "containers", "-k")
+
+
+def test_the_first_update_reports_no_failing_controller(stack: Stack) -> None:
+    assert FAILURE not in stack.log
+    assert "unknown format" not in stack.log
 
 
 def test_talos_has_finished_booting_when_the_update_ends(stack: Stack) -> None:
@@ -185,6 +209,46 @@ def test_a_value_that_crashes_the_agents_fails_the_update_until_it_is_reverted(
     assert "no-such-flag" in run_advised_kubectl(stack, text)
     print(stack.up().text)
     assert is_service_reachable(stack)
+
+
+def _mirror_patch(endpoint: str) -> str:
+    """A mirror for a registry from which nothing is pulled."""
+    mirrors = {"registry.invalid": {"endpoints": [endpoint]}}
+    return json.dumps({"machine": {"registries": {"mirrors": mirrors}}})
+
+
+@pytest.mark.parametrize(
+    ("patch", "reason", "stops"),
+    [
+        pytest.param(_mirror_patch("127.0.0.1:5000"), "error parsing", True, id="mirror"),
+        pytest.param(json.dumps(BAD_KUBELET), "unknown unit", True, id="credential-provider"),
+        pytest.param(json.dumps(BAD_MANIFEST), "error updating", False, id="manifest"),
+    ],
+)
+def test_a_patch_that_talos_cannot_apply_is_reported_until_its_revert(
+    stack: Stack, patch: str, reason: str, stops: bool
+) -> None:
+    with temporary_settings(stack, {PATCH: patch}):
+        run = stack.run("up", "--yes", "--skip-preview")
+    revert = stack.up()
+
+    assert FAILURE in run.text
+    assert reason in run.text
+    assert (run.code != 0) == stops, run.text
+    assert f"warning: real-cp-1: {FAILURE}" not in revert.text
+    assert FAILURE not in stack.diagnose().stdout
+
+
+def test_a_correct_mirror_and_manifest_patch_cause_no_warning(stack: Stack) -> None:
+    mirror = _mirror_patch("http://127.0.0.1:5000")
+    with temporary_settings(
+        stack, {PATCH: NAMESPACE_PATCH, "talos.patches.controlPlanes[2]": mirror}
+    ):
+        text = stack.up().text + stack.diagnose().stdout
+    stack.up()
+
+    assert FAILURE not in text
+    assert "unknown format" not in text
 
 
 def test_a_kubelet_restores_the_ready_condition_of_its_pods(stack: Stack) -> None:

@@ -1,7 +1,5 @@
 """The slow tests on a cluster of real nodes. The tests build on each other."""
 
-import json
-
 import pytest
 
 from lab.instance import Lab
@@ -22,7 +20,6 @@ from tests.lab.helpers.real_nodes import (
     needs_real_nodes,
     real_lab,
 )
-from tests.lab.helpers.rollouts import temporary_settings
 from tests.lab.helpers.stacks import Stack
 
 __all__ = ["real_lab"]
@@ -30,23 +27,6 @@ __all__ = ["real_lab"]
 pytestmark = needs_real_nodes
 
 NODES = ["real-cp-1", "real-cp-2", "real-cp-3", "real-worker-1"]
-PATCH = "talos.patches.controlPlanes[0]"
-FAILURE = "Talos cannot apply"
-
-BAD_MANIFEST = {"cluster": {"inlineManifests": [{"name": "broken", "contents": "kind: ["}]}}
-BAD_PROVIDERS = {
-    "apiVersion": "kubelet.config.k8s.io/v1",
-    "kind": "CredentialProviderConfig",
-    "providers": [
-        {
-            "apiVersion": "credentialprovider.kubelet.k8s.io/v1",
-            "name": "helper",
-            "matchImages": ["registry.invalid"],
-            "defaultCacheDuration": "1d",
-        }
-    ],
-}
-BAD_KUBELET = {"machine": {"kubelet": {"credentialProviderConfig": BAD_PROVIDERS}}}
 
 
 @pytest.fixture(scope="module")
@@ -54,7 +34,7 @@ def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker with an older Kubernetes and an application."""
     install({f"kubelet-v{OLDER_KUBERNETES_VERSION}"})
     project = tmp_path_factory.mktemp("project-real")
-    patch = {PATCH: NAMESPACE_PATCH}
+    patch = {"talos.patches.controlPlanes[0]": NAMESPACE_PATCH}
     stack = make_real_stack(real_lab, project, kubernetesVersion=OLDER_KUBERNETES_VERSION, **patch)
     stack.apply(*APPLICATION)
     return stack
@@ -76,44 +56,6 @@ def test_an_upgrade_of_kubernetes_restarts_no_node_and_prunes_nothing(stack: Sta
     assert _node_info(stack, "bootID") == boots
     assert_namespace_is_intact(stack)
     assert is_service_reachable(stack)
-
-
-def _mirror_patch(endpoint: str) -> str:
-    """A mirror for a registry from which nothing is pulled."""
-    mirrors = {"registry.invalid": {"endpoints": [endpoint]}}
-    return json.dumps({"machine": {"registries": {"mirrors": mirrors}}})
-
-
-@pytest.mark.parametrize(
-    ("patch", "reason", "stops"),
-    [
-        pytest.param(_mirror_patch("127.0.0.1:5000"), "error parsing", True, id="mirror"),
-        pytest.param(json.dumps(BAD_KUBELET), "unknown unit", True, id="credential-provider"),
-        pytest.param(json.dumps(BAD_MANIFEST), "error updating", False, id="manifest"),
-    ],
-)
-def test_a_patch_that_talos_cannot_apply_is_reported_until_its_revert(
-    stack: Stack, patch: str, reason: str, stops: bool
-) -> None:
-    with temporary_settings(stack, {PATCH: patch}):
-        run = stack.run("up", "--yes", "--skip-preview")
-    revert = stack.up()
-
-    assert FAILURE in run.text
-    assert reason in run.text
-    assert (run.code != 0) == stops, run.text
-    assert f"warning: real-cp-1: {FAILURE}" not in revert.text
-    assert FAILURE not in stack.diagnose().stdout
-
-
-def test_a_correct_mirror_and_manifest_patch_cause_no_warning(stack: Stack) -> None:
-    mirror = _mirror_patch("http://127.0.0.1:5000")
-    with temporary_settings(stack, {PATCH: NAMESPACE_PATCH, "talos.patches.all[0]": mirror}):
-        text = stack.up().text + stack.diagnose().stdout
-    stack.up()
-
-    assert FAILURE not in text
-    assert "unknown format" not in text
 
 
 def test_a_typo_that_stops_the_only_etcd_is_reverted(stack: Stack) -> None:
