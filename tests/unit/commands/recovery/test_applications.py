@@ -47,8 +47,8 @@ def _write_state(*more):
     Path("state.json").write_text(json.dumps({"deployment": {"resources": resources}}))
 
 
-def _write_preview(*errors, reached=(*REPAIRED, NAMESPACE)):
-    steps = [{"op": "update", "urn": urn, "newState": _resource(urn)} for urn in reached]
+def _write_preview(*errors, reached=(*REPAIRED, NAMESPACE), operation="update"):
+    steps = [{"op": operation, "urn": urn, "newState": _resource(urn)} for urn in reached]
     diagnostics = [{"severity": "error", "message": error} for error in errors]
     diagnostics.append({"severity": "info", "urn": f"{NODE}1", "message": "drained, rebooted"})
     Path("preview.json").write_text(json.dumps({"steps": steps, "diagnostics": diagnostics}))
@@ -103,6 +103,14 @@ def test_the_first_update_creates_no_object_of_a_new_type(pulumi):
 
     patch = f"{STACK}kubernetes:core/v1:ConfigMapPatch::new"
     assert matches_urn(parse_command(_updates()[0]).excludes, patch)
+
+
+def test_the_first_update_still_checks_unchanged_nodes(pulumi):
+    _write_preview(UNREACHABLE, operation="same")
+
+    update_during_outage(pulumi, confirmed=True)
+
+    assert not matches_urn(parse_command(_updates()[0]).excludes, f"{NODE}1")
 
 
 def test_thousands_of_objects_need_one_pattern(pulumi):
