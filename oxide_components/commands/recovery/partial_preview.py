@@ -71,6 +71,8 @@ def partial_plan(preview: Preview, excludes: Sequence[str]) -> str:
         "repairs the cluster with these changes:",
         *(changes or ["  none"]),
         *messages,
-        "A second update, with its own preview, then applies all other changes.",
+        "A second update, with its own preview, then applies all other changes. If you have just "
+        "added, renamed or moved resources, revert that first: Oxide cannot exclude every new URN, "
+        "so the first update may create or replace them.",
     ]
     return "\n".join(lines)
