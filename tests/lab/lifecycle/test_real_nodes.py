@@ -64,7 +64,7 @@ def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
         "KubeAPIServerConfig", extraArgs={"default-not-ready-toleration-seconds": "321"}
     )
     project = tmp_path_factory.mktemp("project-real")
-    return make_real_stack(real_lab, project, talos__patches__controlPlanes=[api_server])
+    return make_real_stack(real_lab, project, **{"talos.patches.controlPlanes[0]": api_server})
 
 
 def test_all_nodes_run_the_real_talos(stack: Stack) -> None:
@@ -144,6 +144,46 @@ def test_the_api_server_uses_the_flag_of_its_document(stack: Stack) -> None:
     assert tolerations["node.kubernetes.io/not-ready"]["tolerationSeconds"] == 321
 
 
+def _mirror_patch(endpoint: str) -> str:
+    """A mirror for a registry from which nothing is pulled."""
+    mirrors = {"registry.invalid": {"endpoints": [endpoint]}}
+    return json.dumps({"machine": {"registries": {"mirrors": mirrors}}})
+
+
+@pytest.mark.parametrize(
+    ("patch", "reason", "stops"),
+    [
+        pytest.param(_mirror_patch("127.0.0.1:5000"), "error parsing", True, id="mirror"),
+        pytest.param(json.dumps(BAD_KUBELET), "unknown unit", True, id="credential-provider"),
+        pytest.param(json.dumps(BAD_MANIFEST), "error updating", False, id="manifest"),
+    ],
+)
+def test_a_patch_that_talos_cannot_apply_is_reported_until_its_revert(
+    stack: Stack, patch: str, reason: str, stops: bool
+) -> None:
+    with temporary_settings(stack, {PATCH: patch}):
+        run = stack.run("up", "--yes", "--skip-preview")
+    revert = stack.up()
+
+    assert FAILURE in run.text
+    assert reason in run.text
+    assert (run.code != 0) == stops, run.text
+    assert f"warning: real-cp-1: {FAILURE}" not in revert.text
+    assert FAILURE not in stack.diagnose().stdout
+
+
+def test_a_correct_mirror_and_manifest_patch_cause_no_warning(stack: Stack) -> None:
+    mirror = _mirror_patch("http://127.0.0.1:5000")
+    with temporary_settings(
+        stack, {PATCH: NAMESPACE_PATCH, "talos.patches.controlPlanes[2]": mirror}
+    ):
+        text = stack.up().text + stack.diagnose().stdout
+    stack.up()
+
+    assert FAILURE not in text
+    assert "unknown format" not in text
+
+
 def test_a_changed_label_and_kubelet_setting_reach_the_nodes(stack: Stack) -> None:
     kubelet = document("KubeletConfig", config={"maxPods": 77})
     stack.set("talos.patches.all", [kubelet, document("KubeNodeConfig", labels={"rack": "7"})])
@@ -209,46 +249,6 @@ def test_a_value_that_crashes_the_agents_fails_the_update_until_it_is_reverted(
     assert "no-such-flag" in run_advised_kubectl(stack, text)
     print(stack.up().text)
     assert is_service_reachable(stack)
-
-
-def _mirror_patch(endpoint: str) -> str:
-    """A mirror for a registry from which nothing is pulled."""
-    mirrors = {"registry.invalid": {"endpoints": [endpoint]}}
-    return json.dumps({"machine": {"registries": {"mirrors": mirrors}}})
-
-
-@pytest.mark.parametrize(
-    ("patch", "reason", "stops"),
-    [
-        pytest.param(_mirror_patch("127.0.0.1:5000"), "error parsing", True, id="mirror"),
-        pytest.param(json.dumps(BAD_KUBELET), "unknown unit", True, id="credential-provider"),
-        pytest.param(json.dumps(BAD_MANIFEST), "error updating", False, id="manifest"),
-    ],
-)
-def test_a_patch_that_talos_cannot_apply_is_reported_until_its_revert(
-    stack: Stack, patch: str, reason: str, stops: bool
-) -> None:
-    with temporary_settings(stack, {PATCH: patch}):
-        run = stack.run("up", "--yes", "--skip-preview")
-    revert = stack.up()
-
-    assert FAILURE in run.text
-    assert reason in run.text
-    assert (run.code != 0) == stops, run.text
-    assert f"warning: real-cp-1: {FAILURE}" not in revert.text
-    assert FAILURE not in stack.diagnose().stdout
-
-
-def test_a_correct_mirror_and_manifest_patch_cause_no_warning(stack: Stack) -> None:
-    mirror = _mirror_patch("http://127.0.0.1:5000")
-    with temporary_settings(
-        stack, {PATCH: NAMESPACE_PATCH, "talos.patches.controlPlanes[2]": mirror}
-    ):
-        text = stack.up().text + stack.diagnose().stdout
-    stack.up()
-
-    assert FAILURE not in text
-    assert "unknown format" not in text
 
 
 def test_a_kubelet_restores_the_ready_condition_of_its_pods(stack: Stack) -> None:
