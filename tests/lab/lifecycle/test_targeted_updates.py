@@ -24,7 +24,7 @@ import pulumi_hcloud as hcloud
 import pulumi_kubernetes as kubernetes
 
 kubernetes.Provider("inside", kubeconfig=cluster.kubeconfig, cluster_identifier="aim")
-kubernetes.core.v1.Namespace("NAME", opts=cluster.kubernetes_options)
+kubernetes.core.v1.Namespace("NAME", metadata={"name": "shop"}, opts=cluster.kubernetes_options)
 hcloud.PrimaryIp(
     "ingress", name="ingress", type="ipv4", location="nbg1", auto_delete=False,
     opts=pulumi.ResourceOptions(protect=True),
