@@ -27,6 +27,9 @@ REGION = "fsn1"
 _IN_CHUNKS = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 """The value that replaces the body's checksum when a client such as talos-backup signs chunks."""
 
+_UNSIGNED = "UNSIGNED-PAYLOAD"
+"""The same when boto3 uploads over HTTPS. Only Content-MD5 then protects the body."""
+
 
 class ObjectStorage(ThreadingHTTPServer):
     """
@@ -169,7 +172,7 @@ class _Handler(BaseHTTPRequestHandler):
                 if signature("AWS4-HMAC-SHA256-PAYLOAD", last, *digests) != signed:
                     return False
                 last = signed
-        elif digest != _sha256(body):
+        elif digest not in (_sha256(body), _UNSIGNED):
             return False
         return {"host", "x-amz-date", "x-amz-content-sha256"} <= set(names) and signature(
             "AWS4-HMAC-SHA256", _sha256(request.encode())

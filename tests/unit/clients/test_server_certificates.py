@@ -139,6 +139,13 @@ def test_a_bucket_gets_requests_only_once_its_ca_is_trusted(private_ca, tmp_path
 
         monkeypatch.setenv("AWS_CA_BUNDLE", str(private_ca))
         assert object_storage.objects("s3://backups/", bucket) == []
+        address = object_storage.keep(snapshot, bucket)
+        object_storage.fetch(address, bucket, tmp_path / "fetched.db")
+        assert (tmp_path / "fetched.db").read_bytes() == b"etcd"
+
+        storage.corrupts = True
+        with pytest.raises(OxideError, match="BadDigest"):
+            object_storage.keep(snapshot, bucket)
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
