@@ -4,7 +4,8 @@ QUICK_TESTS := tests/unit tests/repo
 # The main job from the first `up` to the last `destroy`, and what goes wrong on the way.
 MAIN_JOB := tests/lab/lifecycle/test_create_and_scale.py tests/lab/lifecycle/test_errors.py
 # The lives that notice a missing drain, guard or journal entry, or a fact that is taken for granted.
-CORE_MODEL := tests/model/test_core_lives.py tests/model/test_core_guards.py tests/model/test_skipped_writers.py
+CORE_MODEL := tests/model/test_core_lives.py tests/model/test_core_guards.py tests/model/test_skipped_writers.py \
+  tests/model/test_config_effect.py
 # What `make test` runs. Its lab files use only the tools that `make up` installs.
 DEFAULT_TESTS := $(MAIN_JOB) tests/lab/lifecycle/test_day_two.py $(CORE_MODEL) $(QUICK_TESTS)
 OTHER_TESTS := $(filter-out $(DEFAULT_TESTS),$(sort $(wildcard tests/lab/*/test_*.py tests/model/test_*.py))) lab/tests

@@ -1,9 +1,12 @@
 """Configs that a node accepts, but that one of Talos' controllers fails on."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.actions.config_effect import ConfigEffect
 from tests.support.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
 
 from .desired_settings import ClusterSpec
@@ -84,12 +87,13 @@ def test_errors_of_noncritical_controllers_do_not_stop_an_update(life, errors, c
     assert ("no such file" in str(life.messages)) == warns
 
 
-def test_a_transient_controller_error_is_not_reported(life, errors):
-    failures = iter([TYPO])
-    errors[AUDIT] = lambda is_changed: next(failures, None) if is_changed else None
+@pytest.mark.parametrize(("controller", "error"), [(AUDIT, TYPO), (REGISTRIES, NO_SCHEME)])
+def test_a_transient_controller_error_is_not_reported(life, errors, controller, error):
+    failures = iter([error])
+    errors[controller] = lambda is_changed: next(failures, None) if is_changed else None
 
     assert life.up(CHANGED).ok
-    assert TYPO not in str(life.messages)
+    assert error not in str(life.messages)
 
 
 def test_a_new_invalid_mirror_stops_the_update(life, errors):
@@ -97,6 +101,24 @@ def test_a_new_invalid_mirror_stops_the_update(life, errors):
 
     assert NO_SCHEME in life.up(CHANGED).failures["cluster-cp-1"]
     assert life.up(GOOD).ok
+
+
+def test_a_registry_error_stops_the_update_only_after_another_attempt():
+    """An unhealthy node is checked without a wait, so the error can be from its previous config."""
+    node = Mock()
+    node.view.journal.old_failures = []
+    node.machine.without_config = str
+    node.machine.ask.side_effect = [
+        "\n".join(attempt(REGISTRIES, NO_SCHEME, time=time)) for time in (0, BACK_OFF)
+    ]
+    effect = ConfigEffect(node)
+
+    effect.poll()
+    effect.refuse_caused()
+
+    effect.poll()
+    with pytest.raises(OxideError, match=NO_SCHEME):
+        effect.refuse_caused()
 
 
 @pytest.mark.parametrize("settings", [CHANGED, replace(GOOD, talos=1)])
@@ -107,8 +129,20 @@ def test_an_existing_invalid_mirror_only_warns(life, errors, settings):
     assert NO_SCHEME in str(life.messages)
 
 
-def test_a_download_that_fails_differently_each_time_only_warns(life, errors):
-    errors["k8s.ExtraManifestController"] = lambda _: f"error downloading at {life.world.now}"
+def test_an_existing_invalid_mirror_only_warns_after_a_wait_for_another_controller(life, errors):
+    errors[REGISTRIES] = lambda _: NO_SCHEME
+    errors["runtime.KernelParamSpecController"] = lambda is_changed: is_changed and "no such file"
+
+    assert life.up(CHANGED).ok
+    assert NO_SCHEME in str(life.messages)
+
+
+@pytest.mark.parametrize("is_old", [True, False])
+def test_a_download_that_fails_differently_each_time_only_warns(life, errors, is_old):
+    def error(is_changed):
+        return f"error downloading at {life.world.now}" if is_old or is_changed else None
+
+    errors["k8s.ExtraManifestController"] = error
 
     assert life.up(CHANGED).ok
     assert "error downloading" in str(life.messages)

@@ -76,6 +76,11 @@ class Version(LifeCycle[ThingProps]):
 class Newest(LifeCycle[ThingProps]):
     reads_inputs = True
 
+def check_destroy(urn, run):
+    if run.is_protected:
+        raise OxideError(f"{urn} is protected")
+
+plugin.check_destroy = check_destroy
 plugin.main(lambda: {
     "toy:index:Thing": Thing(),
     "toy:index:Node": Node(),
@@ -89,8 +94,8 @@ _URN = "urn:pulumi:s::p::x:index:Parent$toy:index:Thing::thing"
 
 
 @contextmanager
-def _serving(*command: str) -> Iterator[provider_pb2_grpc.ResourceProviderStub]:
-    """A plugin whose engine is only a listening port."""
+def _plugin_port(*command: str) -> Iterator[str]:
+    """Run a plugin whose engine is only a listening port."""
     with socket.create_server(("127.0.0.1", 0)) as engine:
         address = f"127.0.0.1:{engine.getsockname()[1]}"
         with subprocess.Popen(
@@ -99,11 +104,16 @@ def _serving(*command: str) -> Iterator[provider_pb2_grpc.ResourceProviderStub]:
             assert process.stdout is not None
             port = process.stdout.readline().strip()
             try:
-                with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
-                    yield provider_pb2_grpc.ResourceProviderStub(channel)
+                yield port
             finally:
                 process.terminate()
                 assert process.wait(timeout=10) == 0
+
+
+@contextmanager
+def _serving(*command: str) -> Iterator[provider_pb2_grpc.ResourceProviderStub]:
+    with _plugin_port(*command) as port, grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
+        yield provider_pb2_grpc.ResourceProviderStub(channel)
 
 
 @pytest.fixture(scope="module")
@@ -338,3 +348,21 @@ def test_secret_properties_are_registered_as_secret_outputs(
     registration = record(lambda: resource("x", load(kind, with_placeholders(kind, {})))).named("x")
 
     assert registration.secret_outputs >= set(_secrets(resource))
+
+
+def test_the_plugin_listens_only_on_localhost() -> None:
+    """It has the Hetzner token, and does not authenticate its callers."""
+    with _plugin_port("-c", _TOY) as port:
+        socket.create_connection(("127.0.0.1", int(port))).close()
+        with socket.socket() as client:
+            client.settimeout(5)
+            assert client.connect_ex(("127.0.0.2", int(port))) != 0
+
+
+def test_a_refused_destroy_fails_the_configuration_of_the_provider() -> None:
+    request = provider_pb2.ConfigureRequest(urn=_URN, args=_struct(deletion_protection=True))
+
+    with _serving("-c", _TOY) as provider, pytest.raises(grpc.RpcError) as caught:
+        provider.Configure(request, timeout=30)
+
+    assert caught.value.details().strip() == f"{_URN} is protected"

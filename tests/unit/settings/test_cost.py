@@ -17,6 +17,7 @@ from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.cost import MonthlyCost, _comparison
 from tests.support.hetzner_steps import client, wait_for_actions
 from tests.support.stack_values import raw
 
@@ -156,3 +157,9 @@ def test_the_earlier_cost_includes_a_pool_that_the_settings_lack(root: str, pars
     # `oxide plan` adds the removed nodes itself, and leaves out those of other stacks.
     assert replaced.monthly_cost is not None
     assert replaced.monthly_cost.summary["amounts"][0] == 8.99
+
+
+def test_there_is_no_comparison_if_a_removed_pool_has_no_price() -> None:
+    cost = MonthlyCost(currency="EUR", now=8.99, other_pools=float("nan"), parts={}, nodes=[])
+
+    assert _comparison(cost) == ""

@@ -46,6 +46,7 @@ def test_a_log_without_restarts_has_no_failures(log):
         (SERVICE, BAD_DURATION, "machine.kubelet.credentialProviderConfig"),
         ("files.CRIConfigController", NO_SCHEME, "machine.registries.mirrors"),
         ("files.CRIRegistryConfigController", NO_SCHEME, "RegistryMirrorConfig/quay.io"),
+        ("files.CRIConfigController", "wildcard host TLS configuration", "RegistryTLSConfig/*"),
         ("files.CRIConfigController", "error merging CRI config", "CRICustomizationConfig/a"),
         ("k8s.ExtraManifestController", "error updating manifests", "cluster.inlineManifests"),
     ],

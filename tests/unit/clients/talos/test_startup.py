@@ -3,13 +3,14 @@
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.startup import startup_obstacle
-from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.clients.talos.startup import startup_obstacle, stopped_component
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import api_gate
@@ -171,3 +172,11 @@ def test_a_crash_is_found_by_a_talosctl_without_the_kubernetes_flag(
     script.write_text(script.read_text().replace("words =", f"{rejection}words ="))
 
     assert _obstacle(talosctl).startswith("kube-apiserver exits on demo-cp-1")
+
+
+def test_another_error_is_not_repeated_with_a_flag_that_talosctl_1_13_lacks() -> None:
+    node = Mock()
+    node.ask.side_effect = [TalosError("no route", "no route"), TalosError("", "unknown flag")]
+
+    with pytest.raises(TalosError, match="no route"):
+        stopped_component(node)

@@ -92,6 +92,22 @@ def test_secrets_that_only_the_state_or_the_environment_has_are_masked(demo, mon
     assert " + ".join(["[secret]"] * len(secrets)) in demo.findings()["last update"]
 
 
+def test_a_hetzner_token_that_was_set_without_secret_is_masked(demo):
+    demo.config["hcloud:token"] = {"value": "zqtoken"}
+    _record_error(demo, "got zqtoken")
+
+    assert "got [secret]" in demo.findings()["last update"]
+
+
+def test_a_generated_key_of_the_state_is_masked_even_if_a_plain_setting_has_it(demo):
+    key = "Zq81hTr0pLw5Xc7Vb2Nm4Kd9Gs3Fj6Ya"
+    demo.config["demo:copy"] = {"value": key}
+    demo.resource("Release", "cilium")["inputs"]["values"] = _state_secret({"a": key})
+    _record_error(demo, f"got {key}")
+
+    assert "got [secret]" in demo.findings()["last update"]
+
+
 def test_a_plan_does_not_name_the_keys_of_a_secret_patch(demo):
     _set_secrets(demo, PATCH)
     _record_error(demo, "changes machine.nodeLabels.zqkey")
@@ -259,6 +275,24 @@ def test_nothing_is_reported_if_the_secrets_cannot_be_read(pulumi, monkeypatch, 
 
     assert main(["status"]) == 1
     assert capsys.readouterr() == ("", "oxide: Pulumi: no reason given\n")
+
+
+@pytest.mark.parametrize(
+    "variable",
+    [
+        "HCLOUD_TOKEN",
+        "AWS_SECRET_ACCESS_KEY",
+        "AWS_SESSION_TOKEN",
+        "PULUMI_ACCESS_TOKEN",
+        "PULUMI_CONFIG_PASSPHRASE",
+    ],
+)
+def test_a_variable_is_masked_before_the_state_is_read(pulumi, monkeypatch, capsys, variable):
+    monkeypatch.setenv(variable, "zqvariable")
+    pulumi.write_text("#!/bin/sh\necho 'error: the backend rejects zqvariable' >&2; exit 1")
+
+    assert main(["status"]) == 1
+    assert "the backend rejects [secret]" in capsys.readouterr().err
 
 
 def test_the_output_of_pulumi_is_filtered(pulumi, monkeypatch, capfd):

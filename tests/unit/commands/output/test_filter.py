@@ -66,6 +66,20 @@ def test_random_secrets_are_masked_in_each_form(form):
 
 
 @pytest.mark.parametrize(
+    ("secret", "escaped"),
+    [
+        pytest.param("zq<ä\x01z", r"zq<ä\u0001z", id="JSON in UTF-8"),
+        pytest.param("zq\x01zq", r"zq\x01zq", id="Python"),
+        pytest.param("zq'zq", "zq''zq", id="YAML"),
+        pytest.param("zq/z q", "zq/z%20q", id="URL path"),
+        pytest.param("zq/z q", "zq%2Fz%20q", id="URL password"),
+    ],
+)
+def test_escapes_that_only_one_format_has_are_masked(secret, escaped):
+    assert _published(f"got {escaped}", secret) == "got [secret]"
+
+
+@pytest.mark.parametrize(
     ("secret", "text", "expected"),
     [
         (KEY, f"got {KEY[:14]}...", "got [secret]..."),

@@ -1,13 +1,16 @@
 """Repairs while a program's charts cannot reach the cluster."""
 
 import json
+import shlex
 from pathlib import Path
 
 import pytest
 
+from oxide_components.commands.recovery import applications, recover
 from oxide_components.commands.recovery.applications import update_during_outage
 from oxide_components.commands.replace import command
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL_WITH_CHARTS
 from oxide_components.engine.command_line import matches_urn, parse_command
 from oxide_components.errors import OxideError
 
@@ -132,6 +135,42 @@ def test_a_refusal_beside_the_charts_error_is_not_skipped(pulumi):
     assert "--skip-preview" not in update
     with pytest.raises(OxideError, match="no server was deleted"):
         command._require_preview(pulumi)
+
+
+def test_a_preview_that_fails_without_a_charts_error_is_not_skipped(pulumi):
+    _write_preview("error: resource monitor shut down")
+
+    update_during_outage(pulumi, confirmed=True)
+
+    (update,) = _updates()
+    assert "--skip-preview" not in update
+
+
+def test_a_repair_gets_past_a_chart_that_is_not_in_the_state_yet(pulumi, monkeypatch):
+    monkeypatch.setattr(recover, "wait_for_api", lambda _: False)
+
+    assert recover.refresh_and_update(pulumi, {}, confirmed=True) == 0
+
+    assert ["--skip-preview" in update for update in _updates()] == [True, False]
+
+
+def test_no_second_update_starts_while_the_api_is_down(pulumi, monkeypatch):
+    monkeypatch.setattr(applications, "provider_errors", lambda _: ["connection refused"])
+    monkeypatch.setattr(applications, "_HEALTH_CHECK_TIMEOUT", 0)
+
+    with pytest.raises(OxideError, match="has not restored the Kubernetes API"):
+        update_during_outage(pulumi, confirmed=True)
+    assert len(_updates()) == 1
+
+
+def test_the_advice_without_a_preview_targets_only_oxides_firewalls():
+    firewall = "hcloud:index/firewall:Firewall::worker"
+    own = f"{STACK}oxide:index:Cluster$oxide:index:Firewall${firewall}"
+
+    targets = parse_command(shlex.split(OPEN_FIREWALL_WITH_CHARTS)).targets
+
+    assert matches_urn(targets, own)
+    assert not matches_urn(targets, f"{STACK}{firewall}")
 
 
 def test_no_update_starts_without_consent(pulumi, monkeypatch):

@@ -53,3 +53,14 @@ def test_a_standalone_cilium_with_the_users_provider_is_checked(demo):
     del demo.kubernetes.objects[f"{APPS}/daemonsets/cilium"]
 
     assert demo.findings().keys() == {"DaemonSet cilium"}
+
+
+def test_the_metadata_policy_of_a_cilium_release_is_reported_while_missing(demo):
+    served = {"kind": POLICY, "name": "policies", "namespaced": False}
+    demo.kubernetes.objects["/apis/cilium.io/v2"] = {"resources": [served]}
+    manifest = {"apiVersion": "cilium.io/v2", "kind": POLICY, "metadata": {"name": "own"}}
+    demo.record(f"kubernetes:cilium.io/v2:{POLICY}", "cilium-metadata-policy").update(manifest)
+    policy = demo.resources[-1]
+    policy["urn"] = policy["urn"].replace(":Cluster$", ":CiliumRelease$")
+
+    assert demo.findings().keys() == {f"{POLICY} own"}

@@ -12,6 +12,8 @@ from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.plugin import check_destroy
+from oxide_components.provider.teardown.destroy_guard import with_state_advice
+from oxide_components.provider.teardown.stack_objects import StackState
 from tests.support.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
@@ -100,6 +102,13 @@ def test_the_program_can_unprotect_the_cluster_during_the_destroy(stack):
     assert stack.refusal("destroy --run-program") == ""
 
 
+def test_a_variable_can_make_the_destroy_run_the_program(stack, monkeypatch):
+    stack.run.is_protected = True
+    monkeypatch.setenv("PULUMI_RUN_PROGRAM", "true")
+
+    assert "has deletion protection" in stack.refusal()
+
+
 def test_a_protected_resource_of_the_program_refuses_the_destroy(stack):
     stack.add("my data", "hcloud:index/volume:Volume", protect=True)
 
@@ -121,6 +130,10 @@ def test_an_obstacle_refuses_the_destroy_and_names_the_way_back(stack):
 
     assert "protected against deletion" in stack.refusal()
     assert "#adopting-existing-objects" in stack.refusal("destroy --refresh")
+
+
+def test_the_way_back_is_named_if_the_state_is_unreadable():
+    assert "#adopting-existing-objects" in with_state_advice("refused", StackState(), GUARD)
 
 
 def test_a_server_that_the_destroy_deletes_is_no_obstacle(stack):
