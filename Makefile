@@ -36,7 +36,7 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated collect-soak venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-lab test-lowest test-go bench acceptance
+.PHONY: help install install-all install-emulated collect-soak vet venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-lab test-lowest test-go bench acceptance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -71,10 +71,10 @@ smoke: install lint ## Run check, and test one cluster from creation to deletion
 test: install lint ## Run smoke, the day-two tests and a few lives of the model (minutes)
 	@LAB_INSTALL=never $(PYTEST) $(NOT_SLOW) $(DEFAULT_TESTS)
 
-test-all: install-emulated lint collect-soak ## Run test, the slow unit tests, the model, all other tests with emulated nodes, and the lab's own tests
+test-all: install-emulated lint vet collect-soak ## Run test, the slow unit tests, the model, all other tests with emulated nodes, and the lab's own tests
 	@$(PYTEST) $(EMULATED) tests lab/tests
 
-test-rest: install-emulated collect-soak ## Run the part of test-all that test omits
+test-rest: install-emulated vet collect-soak ## Run the part of test-all that test omits
 	@$(PYTEST) -n 3 -m slow $(DEFAULT_TESTS)
 	@$(PYTEST) $(EMULATED) $(OTHER_TESTS)
 
@@ -102,10 +102,9 @@ test-lowest: venv ## Run the quick tests with the lowest allowed version of each
 	  --resolution lowest-direct --requirements pyproject.toml --extra dev --editable .
 	@$(LOWEST)/bin/python -m pytest -n 2 $(QUICK_TESTS)
 
-test-go: install ## Vet and test the lab's Go code
-	@cd lab && $(GO) vet ./... && $(GO) test ./...
-	@cd lab/tools/older-pulumi && $(GO) vet ./...
-	@cd lab/plugins/talos && $(GO) vet ./... && $(GO) test ./...
+test-go: vet ## Vet and test the lab's Go code
+	@cd lab && $(GO) test ./...
+	@cd lab/plugins/talos && $(GO) test ./...
 
 acceptance: venv ## Test a small cluster at the real Hetzner (costs about a euro; needs HCLOUD_TOKEN of an empty project)
 	@$(PYTHON) -m tests.acceptance
@@ -123,6 +122,11 @@ install-emulated:
 # Fails if a file that pytest does not find by itself no longer imports, or needs a fixture that is gone.
 collect-soak: venv
 	@plan=$$($(PYTHON) -m pytest --setup-plan -q $(SOAK_FILES) tests/lab/soak/official_charts.py) || { echo "$$plan"; exit 1; }
+
+vet: install
+	@cd lab && $(GO) vet ./...
+	@cd lab/tools/older-pulumi && $(GO) vet ./...
+	@cd lab/plugins/talos && $(GO) vet ./...
 
 venv:
 	@$(PYTHON3) -m lab install virtualenv

@@ -35,7 +35,7 @@ def _go_test(module: Path) -> subprocess.CompletedProcess[str]:
     """One run of a module. With the installation's flags, it reuses the compiled packages."""
     packages = {str(MODULE / package) for package, _ in TESTS if _module_of(package) == module}
     return subprocess.run(
-        # Vet would analyze every dependency, which takes minutes. `make test-go` runs it.
+        # `make vet` runs these checks and more.
         ["go", "test", "-json", "-vet=off", *sorted(packages)],
         cwd=module,
         env={**os.environ, **GO_ENVIRONMENT},
