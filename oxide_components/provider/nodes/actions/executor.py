@@ -58,8 +58,6 @@ class Executor:
         return RemovedNode(self.talosctl, self.api, self.turn.props, self.change or Change())
 
     def execute(self, action: Action, view: NodeView) -> None:
-        if action.refusal:
-            raise OxideError(action.refusal.reason)
         if view.goal == Goal.REMOVE:
             node = self._removed_node
             methods = {Do.CORDON: node.cordon, Do.DRAIN: node.drain_if_up, Do.REMOVE: node.remove}
