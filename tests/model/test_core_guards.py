@@ -7,13 +7,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.kubernetes import drain
-from oxide_components.commands.replace import address
+from oxide_components.commands.replace import address, targets
 from oxide_components.common.process import progress
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 
 from . import cloud
 from .life import interrupt_at
+from .primary_ips import PrimaryIps
 from .program import declared_goals
 from .replace_command import oxide_replace
 from .small_clusters import SINGLE, THREE, started
@@ -148,3 +150,78 @@ def test_an_address_change_keeps_a_retained_primary_ip(life, monkeypatch):
 
     assert _replace(life, CONTROL_PLANE, "--new-address").code == 0
     assert life.world.released == []
+
+
+def test_no_server_is_rebuilt_without_its_image(life, monkeypatch):
+    monkeypatch.setattr(cloud, "_image", lambda _: None)
+
+    assert "does not exist. Check talos.image" in _refusal(life, WORKER)
+
+
+def test_no_server_is_deleted_for_a_new_address(life):
+    assert "cannot be combined" in _refusal(life, WORKER, "--new-address", "--new-server")
+
+
+def _edit_exports(life, monkeypatch, edit):
+    export = life.engine.state.exported
+
+    def edited():
+        state = copy.deepcopy(export())
+        edit(state["deployment"])
+        return state
+
+    monkeypatch.setattr(life.engine.state, "exported", edited)
+
+
+def test_no_server_is_replaced_that_the_state_does_not_record(life, monkeypatch):
+    def change_ids(deployment):
+        for resource in deployment["resources"]:
+            if resource["type"] == SERVER:
+                resource["id"] = "0"
+
+    _edit_exports(life, monkeypatch, change_ids)
+
+    assert "is not in the state" in _refusal(life, WORKER, "--new-server")
+
+
+def test_an_address_change_does_not_drop_the_pending_operations_of_the_state(life, monkeypatch):
+    def add_operation(deployment):
+        operation = {"type": "creating", "resource": deployment["resources"][-1]}
+        deployment["pending_operations"] = [operation]
+
+    _edit_exports(life, monkeypatch, add_operation)
+
+    assert "is running or was killed" in _refusal(life, CONTROL_PLANE, "--new-address")
+
+
+def test_no_server_is_rebuilt_if_the_state_lacks_its_image(life, monkeypatch):
+    def drop_images(deployment):
+        for resource in deployment["resources"]:
+            resource.get("inputs", {}).pop("image_id", None)
+
+    _edit_exports(life, monkeypatch, drop_images)
+
+    assert "The state lacks the settings" in _refusal(life, WORKER)
+
+
+def test_no_server_is_rebuilt_with_an_expired_talosconfig(life, monkeypatch):
+    monkeypatch.setattr(targets, "has_expired", lambda _: True)
+
+    assert "has no valid talosconfig" in _refusal(life, WORKER)
+
+
+def test_a_worker_keeps_its_address_until_the_cluster_is_bootstrapped(life, monkeypatch):
+    def drop_bootstrap(deployment):
+        deployment["resources"] = [
+            resource for resource in deployment["resources"] if "Bootstrap" not in resource["type"]
+        ]
+
+    _edit_exports(life, monkeypatch, drop_bootstrap)
+
+    assert "before the control planes have started" in _refusal(life, WORKER, "--new-address")
+
+
+def test_a_private_node_gets_no_public_address(life, monkeypatch):
+    monkeypatch.setattr(PrimaryIps, "of", lambda *_: None)
+
+    assert "has no public IP address" in _refusal(life, WORKER, "--new-address")

@@ -314,3 +314,17 @@ def test_an_address_change_survives_a_lost_response_to_the_ip_assignment(
 
     assert _change_address(life, WORKER).code == 0
     _assert_converges(life)
+
+
+def test_an_address_change_survives_a_lost_response_to_the_ip_order(monkeypatch):
+    life = _started(SINGLE)
+    create = PrimaryIps.create
+
+    def create_twice(addresses, **fields):
+        create(addresses, **fields)
+        raise APIException("uniqueness_error", "refused", None)
+
+    monkeypatch.setattr(PrimaryIps, "create", create_twice)
+
+    assert _change_address(life, WORKER).code == 0
+    _assert_converges(life)

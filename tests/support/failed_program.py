@@ -20,12 +20,16 @@ def program_failure(program: Callable[[], object]) -> tuple[list[str], list[str]
     recorder = recording.prepare()
     with pytest.raises(pulumi.RunError) as failure:
         recording.run_program(program)
-    # Open requests must end here: they could still create resources, or fail the next test.
-    loop = recording.shared_loop()
-    while tasks := asyncio.all_tasks(loop):
-        assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]
+    finish_requests()
     created = [resource for resource in recorder.registrations if resource.custom]
     names = [
         resource.name for resource in created if not resource.type.startswith("pulumi:providers:")
     ]
     return str(failure.value).split("\n  "), names
+
+
+def finish_requests() -> None:
+    """A failed program's open requests could still create resources, or fail the next test."""
+    loop = recording.shared_loop()
+    while tasks := asyncio.all_tasks(loop):
+        assert loop.run_until_complete(asyncio.wait(tasks, timeout=30))[0]

@@ -15,14 +15,16 @@ class ServerTypes:
 
     def __init__(self) -> None:
         self.available = True
+        self.location = "fsn1"
+        self.deprecation: Any = None
         self.disk = 160
         self.architecture = "x86"
 
     def get_by_name(self, name: str) -> SimpleNamespace:
         offer = SimpleNamespace(
-            location=SimpleNamespace(name="fsn1"),
+            location=SimpleNamespace(name=self.location),
             available=self.available,
-            deprecation=None,
+            deprecation=self.deprecation,
         )
         return SimpleNamespace(
             name=name,

@@ -134,7 +134,7 @@ class VerifiedCluster(SurveyedCluster):
         return b"oxide-verify\n"
 
     def _answer(
-        self, server: str, method: str, url: str, body: Any = None, *_: object
+        self, server: str, method: str, url: str, body: Any = None, content_type: str = ""
     ) -> tuple[int, bytes]:
         if url.endswith("/log"):
             if url.split("/")[-2] in self.without_logs:
@@ -148,7 +148,7 @@ class VerifiedCluster(SurveyedCluster):
             elif url.endswith("/services"):
                 status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.31"}]}}
                 body = {**body, "spec": {"clusterIP": "192.0.2.10"}, "status": status}
-        return self._base_request(server, method, url, body)
+        return self._base_request(server, method, url, body, content_type)
 
     def _pod_status(self, pod: dict[str, Any]) -> dict[str, Any]:
         name = pod["metadata"]["name"]

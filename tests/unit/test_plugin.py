@@ -366,3 +366,12 @@ def test_a_refused_destroy_fails_the_configuration_of_the_provider() -> None:
         provider.Configure(request, timeout=30)
 
     assert caught.value.details().strip() == f"{_URN} is protected"
+
+
+def test_the_plugin_refuses_the_stack_of_a_newer_oxide(toy) -> None:
+    recorded = _struct(oxide_version="99.0.0")
+
+    with pytest.raises(grpc.RpcError, match=r"99\.0\.0 has updated this stack"):
+        toy.CheckConfig(provider_pb2.CheckRequest(olds=recorded), timeout=30)
+    with pytest.raises(grpc.RpcError, match=r"99\.0\.0 has updated this stack"):
+        toy.Configure(provider_pb2.ConfigureRequest(args=recorded), timeout=30)

@@ -293,3 +293,13 @@ def test_open_claims_no_access_to_private_control_planes(
     output = capsys.readouterr()
     assert "can reach" not in output.out
     assert f"{RUNNER} gets no access to demo" in output.err
+
+
+def test_access_with_an_unreadable_expiry_is_removed(demo):
+    _ok(demo, "open", "--address", OTHER)
+    (firewall,) = (firewall for firewall in demo.cloud.firewalls.get_all() if firewall.labels)
+    firewall.update(labels=firewall.labels | {temporary_access._LABEL_EXPIRY: "never"})
+
+    _ok(demo, "close")
+
+    assert [firewall.name for firewall in demo.cloud.firewalls.get_all()] == ["own"]

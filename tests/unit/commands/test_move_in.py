@@ -1,5 +1,6 @@
 """The report on a cluster before its migration, and the files that are saved from it."""
 
+import traceback
 from pathlib import Path
 from typing import Any, cast
 
@@ -109,3 +110,13 @@ def test_a_different_secrets_file_is_never_overwritten(
     assert "two" not in str(refused.value)
     assert move_in.SECRETS.read_text() == "one"
     assert move_in.SECRETS.stat().st_mode & 0o777 == 0o600
+
+
+def test_the_error_for_a_broken_machine_config_does_not_quote_it(tmp_path):
+    file = tmp_path / "controlplane.yaml"
+    file.write_text("machine: {token: planted: [")
+
+    with pytest.raises(OxideError, match="is neither a talosconfig nor") as caught:
+        move_in._read(str(file))
+
+    assert "planted" not in "".join(traceback.format_exception(caught.value))

@@ -20,6 +20,7 @@ from tests.support.recording import JOIN, prepare, record
 
 FIREWALL = {"cluster_name": "demo", "admin_cidrs": ["203.0.113.7/32"]}
 PUBLIC_TALOS_RULE = ExtraRule(protocol="tcp", port="50000", source_cidrs=("0.0.0.0/0",))
+STANDALONE = {"client_configuration": {}, "image_id": "4711", "subnet_id": "1-10.0.0.0/24"}
 POOL = {"name": "db", "count": 2, "server_type": "cx33"}
 
 
@@ -152,3 +153,33 @@ def test_an_even_control_plane_count_and_a_missing_route_are_rejected(
     assert no_route.startswith(
         "ControlPlane one:public: false leaves nodes without a default route"
     )
+
+
+@pytest.mark.parametrize(
+    ("component", "args", "reason"),
+    [
+        (Firewall, {**FIREWALL, "worker_ingress_ports": [65536]}, "is not a valid port"),
+        (
+            Firewall,
+            {
+                **FIREWALL,
+                "extra_rules": [ExtraRule(protocol="tcp", port="22", source_cidrs=("office",))],
+            },
+            "is not a valid CIDR",
+        ),
+        (ControlPlane, {**STANDALONE, "cluster": "demo"}, "is not a mapping"),
+        (
+            ControlPlane,
+            {**STANDALONE, "cluster": {"control_plane_addresses": "10.0.0.11"}},
+            "is not a list",
+        ),
+        (
+            WorkerPool,
+            {**POOL, "join": {"talosconfig": "x"}},
+            "join.kubeconfig: the argument is missing",
+        ),
+        (WorkerPool, {"join": JOIN, "autoscale": {"min": 0, "max": 2}}, "only in a cluster's"),
+    ],
+)
+def test_a_malformed_argument_declares_nothing(component, args, reason):
+    assert reason in "\n".join(_refusal(component, args))

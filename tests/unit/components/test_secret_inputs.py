@@ -151,3 +151,16 @@ def test_a_pool_in_another_language_gets_its_join_as_a_secret(join, monkeypatch)
 
     _, args, _ = pool.call_args.args
     assert resolve(args["join"]) == (join, True)
+
+
+def test_oxide_config_learns_which_arguments_of_another_language_are_secret(join, monkeypatch):
+    dry_run = Mock()
+    monkeypatch.setattr(languages, "dry_run", dry_run)
+    monkeypatch.setattr(languages, "WorkerPool", Mock())
+    inputs = ComponentInputs(join=join, count=1, configPatches=[_patch("zqown")])
+    inputs.plain = dict(inputs)
+    inputs.secret_keys = {"join", "configPatches"}
+
+    record(lambda: languages.construct("db", TYPE_WORKER_POOL, inputs, None))
+
+    dry_run.send.assert_called_once_with(secrets=[[_patch("zqown")]])

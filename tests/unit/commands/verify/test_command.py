@@ -476,3 +476,38 @@ def test_a_test_pod_is_unprivileged_and_has_no_token() -> None:
     assert pod["spec"]["automountServiceAccountToken"] is False
     labels = store.objects[NAMESPACE_PATH]["metadata"]["labels"]
     assert labels["pod-security.kubernetes.io/enforce"] == "restricted"
+
+
+def test_verify_overrides_the_retention_of_its_own_volume_only(demo, monkeypatch):
+    monkeypatch.setattr(verify_leftovers, "TIMEOUT", 0)
+    volumes = "/api/v1/persistentvolumes"
+    claims = {
+        "own": {"namespace": "oxide-verify", "name": "oxide-verify"},
+        "same-name": {"namespace": "shop", "name": "oxide-verify"},
+        "same-namespace": {"namespace": "oxide-verify", "name": "data"},
+        "unbound": None,
+    }
+    for name, claim in claims.items():
+        spec = {"claimRef": claim, "persistentVolumeReclaimPolicy": "Retain"}
+        demo.kubernetes.add(volumes, {"metadata": {"name": name}, "spec": spec})
+
+    demo.verify_text()
+
+    policies = {
+        name: volume["spec"]["persistentVolumeReclaimPolicy"]
+        for name, volume in demo.kubernetes.named(volumes).items()
+    }
+    assert policies == dict.fromkeys(claims, "Retain") | {"own": "Delete"}
+
+
+def test_verify_detaches_only_its_own_volume(demo):
+    demo.add_volume("own", "oxide-verify")
+    demo.add_volume("of-a-user", "default")
+    server = demo.cloud.servers.get_by_name("demo-worker-1")
+    for volume in demo.cloud.volumes.get_all():
+        volume.attach(server).wait_until_finished()
+
+    demo.verify()
+
+    (volume,) = demo.cloud.volumes.get_all()
+    assert (volume.name, volume.server.id) == ("of-a-user", server.id)

@@ -76,3 +76,9 @@ def test_a_renewed_kubeconfig_does_not_change_the_passphrase() -> None:
         .diff("passphrase", {"value": "planted"}, news)
         .changes
     )
+
+
+def test_a_forced_update_keeps_the_passphrase(cluster):
+    update = DictLifeCycle(PassphraseLifeCycle()).update("id", {**PROPS, "value": "first"}, PROPS)
+
+    assert update.outs["value"] == "first"

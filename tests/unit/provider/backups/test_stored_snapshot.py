@@ -9,7 +9,8 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups.stored_snapshot import snapshot_file
-from oxide_components.settings.schema.settings import BackupSettings, SnapshotBucket
+from oxide_components.settings.checks.backup import snapshot_problems
+from oxide_components.settings.schema.settings import BackupSettings, Settings, SnapshotBucket
 from tests.support.object_storage import (
     ACCESS_KEY,
     REGION,
@@ -146,3 +147,23 @@ def test_a_missing_ambiguous_or_unreadable_snapshot_is_rejected(
     assert reason in str(raised.value)
     assert "hush" not in str(raised.value)
     assert not list(Path().glob("etcd-snapshots/*"))
+
+
+def test_an_encrypted_local_snapshot_is_kept_and_decrypted_to_a_private_file(storage):
+    source = Path("copy.snap.age")
+    source.write_bytes(ENCRYPTED)
+
+    file = Path(snapshot_file(BackupSettings(restore_from=source.name, age_key_file="key.txt")))
+
+    assert file.read_bytes() == SNAPSHOT
+    assert file.stat().st_mode & 0o777 == 0o600
+    assert source.read_bytes() == ENCRYPTED
+
+
+def test_an_encrypted_local_snapshot_needs_a_key_file(storage):
+    Path("copy.snap.age").write_bytes(ENCRYPTED)
+    settings = Settings(backup=BackupSettings(restore_from="copy.snap.age"))
+
+    (problem,) = snapshot_problems(settings)
+
+    assert problem.fix.startswith("set backup.ageKeyFile")

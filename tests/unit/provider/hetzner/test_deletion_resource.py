@@ -291,3 +291,21 @@ def test_a_users_empty_placement_group_is_not_taken_for_a_renamed_one(cloud: Cli
     _delete_and_list(cloud, kind="placement group")
 
     assert [group.name for group in cloud.placement_groups.get_all()] == ["databases"]
+
+
+@pytest.mark.parametrize(
+    ("labels", "remaining"),
+    [
+        pytest.param(OLD_LABELS, [], id="of an older release"),
+        pytest.param({}, [NAME], id="of a user"),
+        pytest.param({**LABELS, naming.LABEL_UID: "theirs"}, [NAME], id="of another cluster"),
+    ],
+)
+def test_a_placement_group_with_the_same_name_is_deleted_only_if_it_is_ours(
+    cloud, labels, remaining
+):
+    cloud.placement_groups.create(NAME, "spread", labels)
+
+    _delete_and_list(cloud, kind="placement group")
+
+    assert [group.name for group in cloud.placement_groups.get_all()] == remaining

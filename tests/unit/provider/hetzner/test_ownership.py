@@ -5,16 +5,19 @@ Two clusters with the same name in one project never adopt, change or delete eac
 from collections.abc import Iterator
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pulumi
 import pytest
-from hcloud import Client
+from hcloud import APIException, Client
+from hcloud.images import BoundImage
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster, WorkerPool
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import image_builder
 from oxide_components.provider.hetzner.image_resource import TalosImageLifeCycle
 from oxide_components.provider.hetzner.project import Project
@@ -353,3 +356,17 @@ def test_a_joined_pool_is_labelled_with_the_uid_from_the_join_output(
     for labels in labels_by_object.values():
         assert labels["cluster"] == "demo"
         assert labels.get("cluster-uid") == exported.get("uid")
+
+
+def test_a_failed_deletion_of_an_image_fails_the_destroy_until_it_is_repeated(cloud, monkeypatch):
+    image = _snapshot(cloud, **{"cluster-uid": "own"})
+    recorded = {**IMAGE, "uid": "own", "image_id": image}
+    life_cycle = DictLifeCycle(TalosImageLifeCycle())
+
+    with monkeypatch.context() as patch:
+        patch.setattr(BoundImage, "delete", Mock(side_effect=APIException("locked", "", {})))
+        with pytest.raises(OxideError, match="run the same command again"):
+            life_cycle.delete("x86", recorded)
+    life_cycle.delete("x86", recorded)
+
+    assert _images(cloud) == {}

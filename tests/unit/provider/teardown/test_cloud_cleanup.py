@@ -2,12 +2,14 @@
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hcloud import APIException
 from hcloud.actions import Action, ActionFailedException
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.api import HetznerError
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
@@ -415,3 +417,20 @@ def test_a_refresh_reports_what_a_destroy_would_delete_and_never_fails(
 
     monkeypatch.setattr(hetzner_api, "lookup_client", fail)
     assert provider.read("demo", PROPS).outs == PROPS
+
+
+def test_nothing_is_deleted_while_the_servers_cannot_be_listed(cloud, monkeypatch):
+    monkeypatch.setattr(cloud_cleanup, "_remaining_servers", Mock(side_effect=HetznerError("down")))
+
+    with pytest.raises(OxideError, match="cannot be listed: down; run the same command again"):
+        destroy(delete_volumes=True)
+    assert cloud.deleted == []
+
+
+def test_a_route_that_cannot_be_deleted_fails_the_destroy(cloud, messages):
+    network = cloud.networks.get_by_id(7)
+    network.delete_route = Mock(side_effect=APIException("locked", "locked", {}))
+    cloud.networks.get_by_id = lambda _: network
+
+    with pytest.raises(OxideError, match=r"route to 10\.0\.16\.128/25: .*same command again"):
+        destroy()

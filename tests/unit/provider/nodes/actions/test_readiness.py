@@ -8,11 +8,12 @@ from typing import Any
 import pytest
 
 from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.common.facts.versions import Minor
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.actions import readiness
+from oxide_components.provider.nodes.actions import executor, readiness
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.journal import Do
@@ -444,3 +445,14 @@ def test_a_stopped_etcd_is_reported_without_waiting_for_a_timeout(cluster: Runni
         _finish(cluster, "demo-cp-3", 0)
 
     assert cluster.fake.clock.now < 5
+
+
+@pytest.mark.parametrize("has_data", [True, False])
+def test_a_revived_control_plane_loses_its_etcd_member_only_if_it_has_no_data(cluster, has_data):
+    if not has_data:
+        cluster.fake.no_etcd_data.add("demo-cp-2")
+    member = MemberStatus(not_voting_reason="etcd is not running")
+
+    executor._revive(_managed(cluster, "demo-cp-2", 60, member=member, is_registered=True))
+
+    assert ("demo-cp-2" in cluster.fake.members) == has_data

@@ -2,6 +2,7 @@
 Changing a running node's server type: drain, shut down, resize with the same disk, start, uncordon.
 """
 
+from datetime import UTC, datetime
 from typing import Any
 from unittest.mock import Mock
 
@@ -352,3 +353,19 @@ def test_a_change_of_the_family_warns_of_the_firmware_unless_it_reverts_a_failur
 
     warnings = [text for text in cluster.messages if "firmware" in text]
     assert [text.endswith(advice or "") for text in warnings] == [True] * bool(advice)
+
+
+def test_a_type_of_another_location_shuts_nothing_down(cluster, server):
+    server.offers.location = "ash"
+
+    _failed_change(cluster, "cpx31 is not available in")
+
+    assert cluster.fake.actions == []
+
+
+def test_a_withdrawn_type_shuts_nothing_down(cluster, server):
+    server.offers.deprecation = Mock(unavailable_after=datetime(2020, 1, 1, tzinfo=UTC))
+
+    _failed_change(cluster, "since 2020-01-01")
+
+    assert cluster.fake.actions == []

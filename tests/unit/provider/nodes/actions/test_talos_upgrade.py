@@ -722,3 +722,12 @@ def test_one_failed_request_does_not_prove_that_the_api_is_down(cluster: Running
 
     fake.clock.after(5, lambda: setattr(fake, "api_down", False))
     assert not is_api_down(fake, "demo-cp-1")
+
+
+def test_an_outdated_talosctl_starts_no_upgrade(cluster, monkeypatch):
+    monkeypatch.setattr(cluster.fake, "client_version", lambda: "v1.11.0")
+
+    _, reason = _failed_upgrade(cluster, "demo-cp-2", **NEW)
+
+    assert "v1.11.0" in reason
+    assert _actions(cluster) == cluster.fake.cordoned() == []

@@ -276,3 +276,38 @@ def test_an_outdated_node_causes_a_diff_once_it_is_no_longer_skipped(
 
     assert not provider.diff("demo", recorded, skipping).changes
     assert provider.diff("demo", recorded, {**skipping, "skip_nodes": []}).changes
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        ({"is_chosen": False}, "kubernetesVersion is not set, but an upgrade"),
+        ({"talos_version": "v1.14.8"}, r"Talos.* supports"),
+    ],
+)
+def test_an_upgrade_needs_the_setting_and_a_talos_that_supports_the_old_version(
+    cluster, change, message
+):
+    running = cluster.props("demo-cp-1", version="1.31.4")
+    wanted = {**running, "version": "1.32.0", **change}
+    this_run().has_program = True
+
+    with pytest.raises(OxideError, match=message):
+        cluster.preview(DictLifeCycle(KubernetesVersionLifeCycle()), running, wanted)
+
+
+def test_an_upgrade_fails_if_talosctl_succeeds_without_upgrading(cluster, monkeypatch):
+    fake = use_mixed_nodes(cluster)
+    run = fake.run
+
+    def run_without_upgrade(command, *arguments, **options):
+        return "" if command == "upgrade-k8s" else run(command, *arguments, **options)
+
+    monkeypatch.setattr(fake, "run", run_without_upgrade)
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
+    props = cluster.props("demo-cp-1", version="1.36.0", cilium_version="1.19.6")
+
+    with pytest.raises(OxideError, match=r"still not at Kubernetes 1\.36\.0 after the upgrade"):
+        DictLifeCycle(KubernetesVersionLifeCycle()).update(
+            "demo", {**props, "version": "1.35.4"}, props
+        )

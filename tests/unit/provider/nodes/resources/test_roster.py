@@ -21,6 +21,7 @@ from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
+from oxide_components.provider.run_data.deletion_blocks import require_removed
 from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine_command import set_engine_command
@@ -822,3 +823,23 @@ def test_no_node_is_powered_off_if_a_control_plane_answers_only_the_second_check
         update_roster(roster_props(3, 3), roster_props(3, 2))
 
     assert cluster.actions == []
+
+
+def test_no_node_is_removed_while_its_protection_cannot_be_checked(cluster, monkeypatch):
+    monkeypatch.setattr(removal, "deletion_refusal", Mock(side_effect=OxideError("timed out")))
+
+    with pytest.raises(UntouchedError, match="timed out"):
+        update_roster(roster_props(3, 3), roster_props(3, 1))
+
+    assert cluster.actions == cluster.cordoned() == []
+
+
+def test_a_removed_nodes_server_is_kept_until_hetzner_confirms_that_it_is_off(cluster, monkeypatch):
+    olds = update_roster(roster_props(3, 3), roster_props(3, 2))
+    this_run().has_program = True
+    monkeypatch.setattr(Project, "by_node", Mock(side_effect=OxideError("timed out")))
+
+    DictLifeCycle(RosterLifeCycle()).diff("demo", olds, roster_props(3, 2))
+
+    with pytest.raises(OxideError, match="its server was not deleted"):
+        require_removed(this_run(), "demo-worker-3", needs_roster=True)
