@@ -78,6 +78,8 @@ class OldCluster:
         self.directory = directory
         self.prefix = prefix
         self.add_ons: tuple[str, ...] = ()
+        self.address = ""
+        """The control plane's address, if `directory` has the machine configs."""
         self.talosconfig = directory / "talosconfig"
         self.kubeconfig = directory / "kubeconfig"
 
@@ -131,6 +133,7 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
     location = Location("nbg1")
     response = cloud.primary_ips.create(type="ipv4", name="other-api", location=location)
     address = response.primary_ip.ip
+    cluster.address = address
     cluster.run(
         *("talosctl", "gen", "config", "other", f"https://{address}:6443", "--with-docs=false"),
         *("--with-examples=false", f"--kubernetes-version={KUBERNETES_VERSION}"),
@@ -184,6 +187,27 @@ def old(request: pytest.FixtureRequest, lab: Lab, tmp_path: Path) -> OldCluster:
     return request.param(lab, tmp_path)
 
 
+def _move_in(stack, directory, *arguments):
+    command = [sys.executable, "-m", "oxide_components.commands", "move-in", *arguments]
+    return subprocess.run(
+        command, cwd=directory, env=stack.env, capture_output=True, text=True, check=False
+    )
+
+
+def _check_machine_configs_as_source(stack, old):
+    """Only a control plane's config, with an address, can replace the talosconfig."""
+    move_in = partial(_move_in, stack, old.directory)
+    secrets = old.directory / "secrets.yaml"
+
+    assert "use the config of a control plane" in move_in("worker.yaml").stderr
+    assert "with --node" in move_in("controlplane.yaml").stderr
+    assert not secrets.exists()
+
+    process = move_in("controlplane.yaml", f"--node={old.address}")
+    assert process.returncode == 0, process.stderr
+    assert secrets.read_text() == (stack.project / "secrets.yaml").read_text()
+
+
 def test_a_cluster_moves_in_with_all_its_objects(
     lab: Lab, new_stack: Callable[..., Stack], old: OldCluster
 ) -> None:
@@ -191,13 +215,12 @@ def test_a_cluster_moves_in_with_all_its_objects(
     stack = new_stack(f"{old.prefix}new", controlPlanes="1", workers="1")
     cloud = _attachments(stack)
 
-    command = [sys.executable, "-m", "oxide_components.commands", "move-in", str(old.talosconfig)]
-    process = subprocess.run(
-        command, cwd=stack.project, env=stack.env, capture_output=True, text=True, check=False
-    )
+    process = _move_in(stack, stack.project, old.talosconfig)
     assert process.returncode == 0, process.stderr
     saved = [stack.project / "secrets.yaml", *stack.project.glob("*.db")]
     assert [file.stat().st_mode & 0o777 for file in saved] == [0o600, 0o600]
+    if old.address:
+        _check_machine_configs_as_source(stack, old)
     assert run_shell(lab, stack.project, process.stdout).returncode == 0
     if old.add_ons:
         # Their official charts are not available everywhere.
