@@ -10,6 +10,7 @@ It verifies signatures and checksums as documented:
 import base64
 import hashlib
 import hmac
+import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime
@@ -28,7 +29,7 @@ _IN_CHUNKS = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 """The value that replaces the body's checksum when a client such as talos-backup signs chunks."""
 
 _UNSIGNED = "UNSIGNED-PAYLOAD"
-"""The same when boto3 uploads over HTTPS. Only Content-MD5 then protects the body."""
+"""The value that replaces the body's checksum when boto3 uploads over HTTPS."""
 
 
 class ObjectStorage(ThreadingHTTPServer):
@@ -172,7 +173,10 @@ class _Handler(BaseHTTPRequestHandler):
                 if signature("AWS4-HMAC-SHA256-PAYLOAD", last, *digests) != signed:
                     return False
                 last = signed
-        elif digest not in (_sha256(body), _UNSIGNED):
+        elif digest == _UNSIGNED:
+            if not isinstance(self.connection, ssl.SSLSocket):
+                return False
+        elif digest != _sha256(body):
             return False
         return {"host", "x-amz-date", "x-amz-content-sha256"} <= set(names) and signature(
             "AWS4-HMAC-SHA256", _sha256(request.encode())
