@@ -1,7 +1,5 @@
 """An object that ends up in a log or an exception does not show the secrets that it holds."""
 
-from dataclasses import MISSING, fields
-
 import pytest
 
 from oxide_components.clients.kubernetes.kubeconfig import Credentials
@@ -19,6 +17,7 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import Problem
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.run_data.handovers import OlderRecord
+from tests.support.dict_life_cycle import with_placeholders
 
 
 @pytest.mark.parametrize(
@@ -44,10 +43,6 @@ from oxide_components.provider.run_data.handovers import OlderRecord
     ],
 )
 def test_a_field_with_secrets_is_not_in_the_repr(kind, name):
-    required = {
-        field.name: ""
-        for field in fields(kind)
-        if field.default is field.default_factory is MISSING
-    }
+    values = with_placeholders(kind, {name: "planted"})
 
-    assert "planted" not in repr(kind(**required | {name: "planted"}))
+    assert "planted" not in repr(kind(**values))

@@ -1,7 +1,7 @@
 """Oxide's resources mark credentials as secret, even if a program passes them as plain values."""
 
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import MISSING, fields
+from dataclasses import fields
 
 import pulumi
 import pytest
@@ -20,6 +20,7 @@ from oxide_components.plugin import Components, load_life_cycles
 from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.provider.rotation.authorities import Authorities
+from tests.support.dict_life_cycle import with_placeholders
 from tests.support.recording import prepare, record, resolve, shared_loop
 
 CONFIDENTIAL = {
@@ -42,11 +43,8 @@ CONFIDENTIAL = {
 def _properties(resource):
     """Return properties in which each confidential one is set, and the names of those."""
     kind = resource.life_cycle.kind
-    required = [
-        field.name for field in fields(kind) if field.default is field.default_factory is MISSING
-    ]
     names = CONFIDENTIAL & {field.name for field in fields(kind)}
-    return kind(**dict.fromkeys(required, "") | dict.fromkeys(names, "planted")), names
+    return kind(**with_placeholders(kind, dict.fromkeys(names, "planted"))), names
 
 
 def _struct(values):

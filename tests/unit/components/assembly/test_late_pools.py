@@ -27,7 +27,7 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from tests.support import recording
 from tests.support.composed_cluster import compose, declare_control_plane
 from tests.support.engine import Engine, FailedError
-from tests.support.failed_program import program_failure
+from tests.support.failed_program import finish_requests, program_failure
 from tests.support.recording import record
 
 pytestmark = pytest.mark.usefixtures("offline")
@@ -85,8 +85,7 @@ def test_an_asynchronous_program_is_awaited(tick: Callable[[], None]) -> None:
     recorder = recording.prepare()
     with pytest.raises(pulumi.RunError, match="declared after the CiliumRelease"):
         hosted()
-    while tasks := asyncio.all_tasks(recording.shared_loop()):
-        recording.shared_loop().run_until_complete(asyncio.wait(tasks, timeout=30))
+    finish_requests()
 
     assert recorder.of_type("oxide:index:Roster") == []
 
