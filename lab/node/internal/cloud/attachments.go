@@ -62,7 +62,12 @@ func (v *volumes) attachOne(ctx context.Context, attachment *storagev1.VolumeAtt
 	}
 
 	if attachment.DeletionTimestamp != nil {
-		if volume != nil && volume.Server != nil && strconv.FormatInt(volume.Server.ID, 10) == attachment.Annotations[annotationNode] {
+		serverID := attachment.Annotations[annotationNode]
+		if server, err := v.server(ctx, attachment.Spec.NodeName); err == nil {
+			serverID = strconv.FormatInt(server.ID, 10)
+		}
+
+		if volume != nil && volume.Server != nil && strconv.FormatInt(volume.Server.ID, 10) == serverID {
 			if err := await(ctx, v.hetzner)(v.hetzner.Volume.Detach(ctx, volume)); err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package cloud
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -28,6 +29,30 @@ func (h *hetzner) balancer(ctx context.Context, service *corev1.Service) (*hclou
 	}
 
 	return found[0], nil
+}
+
+// claim finds a load balancer by its label, or else by its name, and gives it the Service's label and name.
+func (h *hetzner) claim(ctx context.Context, service *corev1.Service) (*hcloud.LoadBalancer, error) {
+	balancer, err := h.balancer(ctx, service)
+	if err == nil && balancer == nil {
+		balancer, _, err = h.client.LoadBalancer.GetByName(ctx, h.GetLoadBalancerName(ctx, "", service))
+	}
+
+	if err != nil || balancer == nil {
+		return nil, err
+	}
+
+	name := h.stringOption(service, "name", "", balancer.Name)
+	if name == balancer.Name && balancer.Labels[labelService] == string(service.UID) {
+		return balancer, nil
+	}
+
+	labels := map[string]string{}
+	maps.Copy(labels, balancer.Labels)
+	labels[labelService] = string(service.UID)
+	balancer, _, err = h.client.LoadBalancer.Update(ctx, balancer, hcloud.LoadBalancerUpdateOpts{Name: name, Labels: labels})
+
+	return balancer, err
 }
 
 // stringOption is what a Service or the environment says about its load balancer.
@@ -64,7 +89,7 @@ func (h *hetzner) GetLoadBalancer(ctx context.Context, _ string, service *corev1
 
 // EnsureLoadBalancer makes the load balancer, or brings it in line.
 func (h *hetzner) EnsureLoadBalancer(ctx context.Context, cluster string, service *corev1.Service, nodes []*corev1.Node) (*corev1.LoadBalancerStatus, error) {
-	balancer, err := h.balancer(ctx, service)
+	balancer, err := h.claim(ctx, service)
 	if err == nil && balancer == nil {
 		balancer, err = h.create(ctx, h.GetLoadBalancerName(ctx, cluster, service), service)
 	}
@@ -94,7 +119,7 @@ func (h *hetzner) EnsureLoadBalancer(ctx context.Context, cluster string, servic
 
 // UpdateLoadBalancer brings the targets in line.
 func (h *hetzner) UpdateLoadBalancer(ctx context.Context, _ string, service *corev1.Service, nodes []*corev1.Node) error {
-	balancer, err := h.balancer(ctx, service)
+	balancer, err := h.claim(ctx, service)
 	if err != nil || balancer == nil {
 		return err
 	}
