@@ -4,7 +4,11 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
+import grpc
 import pulumi
+from pulumi.runtime import rpc
+from pulumi.runtime.proto.resource_pb2 import ResourceInvokeRequest
+from pulumi.runtime.settings import get_monitor, grpc_error_to_exception
 
 from .program_data import program_data
 
@@ -30,17 +34,29 @@ async def _read() -> State:
     # A self-managed backend with the legacy layout knows only the short name.
     for name in (stack, pulumi.get_stack()):
         try:
-            response = await pulumi.runtime.invoke_async(
-                "pulumi:pulumi:readStackResourceOutputs", {"stackName": name}
-            )
-        except Exception as error:
-            reason = str(error)
-        else:
-            return (response or {}).get("outputs") or {}
+            return await _resources_of(name)
+        except grpc.RpcError as error:
+            reason = str(grpc_error_to_exception(error))
     pulumi.log.warn(
         f"could not check whether a component was renamed or a provider was exchanged: {reason}"
     )
     return {}
+
+
+async def _resources_of(stack: str) -> State:
+    """
+    Ask for plain values in place of resource references, which the outputs of charts have.
+
+    The SDK's `invoke` looks up each reference, and fails the program unless it is declared by then.
+    """
+    request = ResourceInvokeRequest(
+        tok="pulumi:pulumi:readStackResourceOutputs", acceptResources=False
+    )
+    request.args["stackName"] = stack
+    monitor: Any = get_monitor()
+    response = await asyncio.to_thread(monitor.Invoke, request)
+    values, _ = rpc.deserialize_properties_unwrap_secrets(getattr(response, "return"))
+    return values.get("outputs") or {}
 
 
 def alias_advice(state: State, old_child: str) -> str:

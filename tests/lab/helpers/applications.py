@@ -19,7 +19,8 @@ aliases = [pulumi.Alias(name=old) for old in pulumi.Config("app").get_object("al
 renamed = inside.merge(pulumi.ResourceOptions(aliases=aliases))
 shop = kubernetes.core.v1.Namespace(name, metadata={"name": "shop"}, opts=renamed).metadata.name
 chart = {"chart": "./shop", "namespace": shop, "values": values}
-kubernetes.helm.v3.Release("shop-release", name="release", **chart, opts=inside)
+imported = inside.merge(pulumi.ResourceOptions(import_=pulumi.Config("app").get("import")))
+kubernetes.helm.v3.Release("shop-release", name="release", **chart, opts=imported)
 kubernetes.helm.v4.Chart("shop-chart", name="chart", **chart, opts=inside)
 metadata = {"name": "manifest", "namespace": shop, "annotations": {"pulumi.com/skipAwait": "true"}}
 manifest = {"apiVersion": "v1", "kind": "Service", "metadata": metadata}
@@ -44,6 +45,12 @@ spec:
 It has a Service, because Pulumi replaces a ConfigMap whose data changes. Pulumi's wait for a
 Service can record the previous object from its cache, and then misses a revert.
 """
+
+RESOURCE_REFERENCE = """
+account = kubernetes.core.v1.ServiceAccount("referenced", opts=inside)
+pulumi.ComponentResource("test:index:App", "referring").register_outputs({"account": account})
+"""
+"""An output like that of a `helm.v3.Chart`, which Oxide meets when it reads the state."""
 
 UNREACHABLE = "configured Kubernetes cluster is unreachable"
 

@@ -12,7 +12,11 @@ import pytest
 
 from lab import procfs
 from lab.tools.catalog import parse_version
-from tests.lab.helpers.applications import application_urns, declare_applications
+from tests.lab.helpers.applications import (
+    RESOURCE_REFERENCE,
+    application_urns,
+    declare_applications,
+)
 from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 
 
@@ -180,7 +184,7 @@ def test_a_failing_server_is_an_error_without_traceback_and_the_next_up_resumes(
 def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: Stack) -> None:
     advice = "`pulumi config set deletionProtection false && pulumi up`"
     stack.set("deletionProtection", "true")
-    declare_applications(stack)
+    declare_applications(stack, more=RESOURCE_REFERENCE)
     assert advice not in stack.up().text
     before = stack.cloud_objects()
     planned = stack.run("destroy", "--yes")
