@@ -45,7 +45,8 @@ def is_cancellation(reason: str) -> bool:
 
 
 def is_unreachable_cluster(reason: str) -> bool:
-    return "configured Kubernetes cluster is unreachable" in reason
+    texts = ("configured Kubernetes cluster is unreachable", "due to unreachable cluster")
+    return any(text in reason for text in texts)
 
 
 def is_aborted_program(reason: str) -> bool:

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.clients.kubernetes.stale_nodes import is_stale, stale_node_fix
 from oxide_components.clients.talos.controllers import FIX
-from oxide_components.commands.state.deployment import renders_charts
+from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.firewall_rules import (
@@ -41,7 +41,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
         return
     admitted = survey.cluster.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
-    if renders_charts(survey.cluster.deployment):
+    if preview_needs_api(survey.cluster.deployment):
         open_it = f"`{OPEN_FIREWALL_WITH_CHARTS}`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"

@@ -42,7 +42,7 @@ def provider_errors(deployment: Mapping[str, Any]) -> list[str]:
 
 
 def fails_only_at_charts(preview: Preview) -> bool:
-    """Return whether the preview fails, but only because a chart cannot reach the cluster."""
+    """Return whether the preview fails only because a chart or lookup cannot reach the cluster."""
     errors = [error for error in preview.refusals if not is_aborted_program(error)]
     return bool(errors) and all(map(is_unreachable_cluster, errors))
 

@@ -67,8 +67,8 @@ def partial_plan(preview: Preview, excludes: Sequence[str]) -> str:
         f"  {name_of(urn)}: {text}" if urn else f"  {text}" for urn, text in preview.messages
     ]
     lines = [
-        "The preview stops at the program's charts, which need the Kubernetes API. A first update "
-        "repairs the cluster with these changes:",
+        "The preview stops at the program's charts or lookups, which need the Kubernetes API. "
+        "A first update repairs the cluster with these changes:",
         *(changes or ["  none"]),
         *messages,
         "A second update, with its own preview, then applies all other changes. If you have just "

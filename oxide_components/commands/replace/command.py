@@ -12,7 +12,7 @@ from oxide_components.commands.output.streams import unfiltered_stdout
 from oxide_components.commands.plan.preview import next_run
 from oxide_components.commands.recovery.applications import fails_only_at_charts, provider_errors
 from oxide_components.commands.recovery.recover import refresh_and_update
-from oxide_components.commands.state.deployment import renders_charts
+from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
@@ -81,8 +81,8 @@ def replace_nodes(pulumi: PulumiCli, request: Request) -> int:
 def _require_preview(pulumi: PulumiCli) -> None:
     if pulumi.show("preview") == 0:
         return
-    has_charts = renders_charts(exported(pulumi))
-    if not has_charts or pulumi.was_interrupted or not fails_only_at_charts(next_run(pulumi)):
+    needs_api = preview_needs_api(exported(pulumi))
+    if not needs_api or pulumi.was_interrupted or not fails_only_at_charts(next_run(pulumi)):
         raise OxideError("The preview has failed, so no server was deleted")
 
 

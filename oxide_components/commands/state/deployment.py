@@ -82,10 +82,15 @@ def identities_of(deployment: Mapping[str, Any]) -> list[Resource]:
     return of_type(resources_of(deployment), "ClusterIdentity")
 
 
-def renders_charts(deployment: Mapping[str, Any]) -> bool:
-    """Return whether the program has components whose preview needs the Kubernetes API."""
-    modules = ("kubernetes:helm.sh/v4:", "kubernetes:yaml/v2:", "kubernetes:kustomize/v2:")
-    return any(resource["type"].startswith(modules) for resource in resources_of(deployment))
+def preview_needs_api(deployment: Mapping[str, Any]) -> bool:
+    """Return whether the program renders charts or looks up Kubernetes objects."""
+    return any(map(_needs_api, resources_of(deployment)))
+
+
+def _needs_api(resource: Resource) -> bool:
+    module, _, kind = resource["type"].partition(":")
+    is_rendered = kind.startswith(("helm.sh/v3:Chart", "helm.sh/v4:", "yaml/v2:", "kustomize/v2:"))
+    return bool(module == "kubernetes" and (is_rendered or resource.get("external")))
 
 
 def is_secret(value: Any) -> bool:

@@ -9,6 +9,7 @@ import pytest
 from oxide_components.commands.recovery import applications, recover
 from oxide_components.commands.recovery.applications import update_during_outage
 from oxide_components.commands.replace import command
+from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL_WITH_CHARTS
 from oxide_components.engine.command_line import matches_urn, parse_command
@@ -201,3 +202,23 @@ def test_ctrl_c_during_the_preview_stops_the_replacement_of_a_server(pulumi, mon
 
     with pytest.raises(OxideError, match="no server was deleted"):
         command._require_preview(pulumi)
+
+
+def test_a_failed_lookup_is_repaired_in_two_updates(pulumi):
+    _write_preview(
+        "error: Preview failed: failed to read resource state due to unreachable cluster"
+    )
+
+    assert update_during_outage(pulumi, confirmed=True) == 0
+
+    assert ["--skip-preview" in update for update in _updates()] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("urn", "is_lookup", "expected"),
+    [(NAMESPACE, True, True), (NAMESPACE, False, False), (GATEWAY, True, False)],
+)
+def test_only_a_lookup_in_kubernetes_needs_the_api(urn, is_lookup, expected):
+    resources = [{**_resource(urn), "external": is_lookup}]
+
+    assert preview_needs_api({"deployment": {"resources": resources}}) == expected
