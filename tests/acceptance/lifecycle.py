@@ -93,7 +93,7 @@ def _replace(cluster: Cluster) -> None:
 
 
 def _restore(cluster: Cluster) -> None:
-    """Follow docs/backups.md, 'The control planes run, etcd is lost'."""
+    """Follow docs/restore.md, 'The control planes run, etcd is lost'."""
     with cluster.recorder.step("restore an etcd snapshot"):
         control_planes = sorted(cluster.private_addresses(f"{NAME}-cp-").values())
         cluster.run("kubectl", "create", "configmap", "marker", "--from-literal=state=saved")

@@ -52,7 +52,7 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
             f"{quorum.needed} must be healthy. {'; '.join(reasons)}",
             "start any control planes that are off. If a change to the settings broke etcd, revert "
             "it. Then run `pulumi up`. Restore a snapshot only if the control planes' disks are "
-            "lost (docs/backups.md)",
+            "lost (docs/restore.md)",
         ).as_consequence(when=survey.is_control_plane_changing)
         return
     for node in failed:
@@ -121,7 +121,7 @@ def _corruption(survey: Survey, answers: Sequence[_Answer]) -> Iterator[Finding]
     problem = f"etcd rejects requests (alarm {kinds})"
     step = (
         "look at `talosctl etcd alarm list`. If most members are affected, restore a snapshot: "
-        "docs/backups.md, 'The control planes run, etcd is lost'"
+        "docs/restore.md, 'The control planes run, etcd is lost'"
     )
     quorum = Quorum(members=len(survey.cluster.control_planes), voting=len(intact))
     if len(corrupt) == len(ids) and quorum.holds:

@@ -25,7 +25,7 @@ from oxide_components.settings.catalogue import Catalogue
 
 from .finding import Consequence, Finding, Severity
 
-_RESTORE = "restore a snapshot: docs/backups.md, 'All control planes are lost'"
+_RESTORE = "restore a snapshot: docs/restore.md, 'All control planes are lost'"
 
 NEEDS_OTHERS: Final = "a node can be reinstalled only while other control planes hold etcd's quorum"
 

@@ -26,7 +26,7 @@ QUORUM_TIMEOUT = 30.0
 _ALL_LOST = (
     "All control plane servers would be new, and etcd's data was on the old ones. Set "
     "backup.restoreFrom to an etcd snapshot, and `pulumi up` restores the cluster "
-    "(docs/backups.md, 'All control planes are lost'). If there is no snapshot in any bucket or "
+    "(docs/restore.md, 'All control planes are lost'). If there is no snapshot in any bucket or "
     "on any machine, the cluster's objects are lost and you have to create a new cluster."
 )
 _HETZNER_UNREACHABLE = (
@@ -75,7 +75,7 @@ def _mismatch_refusal(olds: BootstrapProps, news: BootstrapProps, servers: Serve
             "The Hetzner project has none of the cluster's servers, primary IPs or placement "
             "groups. Nothing was changed. If the API token belongs to the wrong project, "
             f"{_token_advice(olds)}. If these resources were all deleted, set backup.restoreFrom to "
-            "an etcd snapshot to restore the cluster (docs/backups.md, 'All control planes are "
+            "an etcd snapshot to restore the cluster (docs/restore.md, 'All control planes are "
             "lost')"
         )
     return _ALL_LOST if _are_all_servers_new(olds, news) else None
@@ -175,7 +175,7 @@ def lost_quorum_reason(
     return (
         f"the servers of {', '.join(deleted)} are gone, so etcd has lost its quorum and new control "
         "planes cannot join it. If a control plane still exists, back up its etcd data. Then "
-        "follow docs/backups.md, 'All control planes are lost'"
+        "follow docs/restore.md, 'All control planes are lost'"
     )
 
 
@@ -198,7 +198,7 @@ def replacement_refusal(olds: BootstrapProps, news: BootstrapProps) -> str | Non
     if replaced == news.server_of.keys():
         return (
             f"{names} is the only control plane, and replacing its server would delete etcd's "
-            "data. The server was not touched. Take a snapshot, then follow docs/backups.md, 'All "
+            "data. The server was not touched. Take a snapshot, then follow docs/restore.md, 'All "
             "control planes are lost'."
         )
     earlier = Activity.of(news).replaced_control_planes
@@ -237,7 +237,7 @@ def _quorum_refusal(news: BootstrapProps, replaced: Collection[str]) -> str | No
                 f"{names} cannot be replaced, because etcd would lose its quorum: {last_reason}. "
                 f"The server of {names} was not touched. Repair the other control planes first, "
                 "for example with `hcloud server reset` (docs/troubleshooting.md). If etcd has "
-                "already lost its quorum, restore a snapshot: docs/backups.md, 'All control planes "
+                "already lost its quorum, restore a snapshot: docs/restore.md, 'All control planes "
                 "are lost'."
             )
     return None

@@ -17,7 +17,7 @@ from oxide_components.errors import UntouchedError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
 
-RESTORE = "restore an etcd snapshot (docs/backups.md, 'All control planes are lost')"
+RESTORE = "restore an etcd snapshot (docs/restore.md, 'All control planes are lost')"
 DESTROY = (
     "delete everything in this stack, including protected volumes and other clusters: run "
     "`pulumi state unprotect --all`, then `pulumi destroy`"

@@ -37,7 +37,7 @@ def architecture_problem(node: NodeInputs, made_as: str, wanted: str) -> str | N
         key = "controlPlaneServerType"
         fix = (
             f"use an {before} type. To move control planes to {after}, recreate all of them from "
-            "an etcd snapshot (docs/backups.md, 'All control planes are lost')"
+            "an etcd snapshot (docs/restore.md, 'All control planes are lost')"
         )
     else:
         is_default = node.pool == naming.DEFAULT_WORKER_POOL

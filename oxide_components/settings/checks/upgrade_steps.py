@@ -80,7 +80,7 @@ def kubernetes_step_problem(current: str, wanted: str) -> str | None:
         return (
             f"Kubernetes {current} cannot be downgraded to {wanted}, an older minor version; run "
             f"{set_command('kubernetesVersion', current)} to stay at {source.series}, or restore a "
-            "snapshot into a new cluster"
+            "snapshot into a new cluster (docs/restore.md#restoring-into-a-new-stack)"
         )
     return (
         f"Kubernetes {current} cannot go directly to {wanted}, only one minor version at a time; "
@@ -104,7 +104,7 @@ def etcd_fix(minor: Minor) -> str:
     if release is None:
         return (
             "Update Oxide (docs/upgrades.md) and set talosVersion to the version that the node ran "
-            "before, or restore a snapshot (docs/backups.md)"
+            "before, or restore a snapshot (docs/restore.md)"
         )
     return f"Run {set_command('talosVersion', release)}"
 

@@ -302,7 +302,7 @@ class BackupSettings(SettingsGroup):
     restore_from: str | None = None
     """
     The etcd snapshot to restore into a new cluster, or into one that has lost all control planes
-    (docs/backups.md): a path relative to the project, or a URL such as
+    (docs/restore.md): a path relative to the project, or a URL such as
     `s3://my-backups/prod/latest`. Remove the setting after the restore.
     """
     age_key_file: kinds.Path | None = None

@@ -380,7 +380,7 @@ def test_a_dead_cluster_refuses_to_disable_add_ons_but_honors_delete_volumes(
     enable_addons(stack, "cloudController")
 
     stack.set("deleteVolumes", "true")
-    stack.ok("up", "--yes", "--skip-preview", "--target", "**::cluster-cloud-cleanup")
+    stack.ok("up", "--yes", "--skip-preview", "--target", "**::*-cloud-cleanup")
     stack.destroy()
 
     # Objects that others created are kept.

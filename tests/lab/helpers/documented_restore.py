@@ -1,33 +1,30 @@
-"""Extracts and runs the commands of docs/backups.md as printed."""
+"""Extracts and runs the manual's commands for snapshots and restores."""
 
 import shlex
 
+from oxide_components.commands.manual import look_up
 from tests.lab.helpers.stacks import Stack
-from tests.support import ROOT
 
-BACKUPS = ROOT / "docs" / "backups.md"
 SNAPSHOT = "./etcd.db"
+WIPED = "The control planes run, etcd is lost"
+LOST = "All control planes are lost"
 
 
-def documented(heading: str) -> list[list[str]]:
-    """Return the commands below a heading, each split into its words."""
-    (section,) = (
-        text.partition("\n")[2]
-        for text in BACKUPS.read_text().replace("\n### ", "\n## ").split("\n## ")
-        if text.partition("\n")[0] == heading
-    )
-    return [shlex.split(line) for line in section.splitlines() if line.startswith("    ")]
+def command_lines(heading: str, page: str = "restore") -> list[str]:
+    """Return the commands between a heading and the next one."""
+    section = look_up(f"{page}, '{heading}'").partition("\n#")[0]
+    indent = " " * 7 if "\n1. " in section else " " * 4
+    return [line.strip() for line in section.splitlines() if line.startswith(indent)]
+
+
+def documented(heading: str, page: str = "restore") -> list[list[str]]:
+    return [shlex.split(line) for line in command_lines(heading, page)]
 
 
 def restore_commands(heading: str) -> list[list[str]]:
-    """The commands of one restore procedure. The last one cleans up."""
-    commands = documented(heading)
-    assert commands[0] == ["pulumi", "config", "set", "--path", "backup.restoreFrom", SNAPSHOT]
-    assert commands[-2:] == [
-        ["pulumi", "up"],
-        ["pulumi", "config", "rm", "--path", "backup.restoreFrom"],
-    ]
-    return commands
+    """The commands that select the snapshot, restore it, and remove the setting."""
+    select, _preview = documented("Selecting the snapshot")
+    return [select, *documented(heading), documented("After a restore")[0]]
 
 
 def run_documented(stack: Stack, command: list[str]) -> str:
@@ -41,5 +38,5 @@ def run_documented(stack: Stack, command: list[str]) -> str:
 
 def take_snapshot(stack: Stack) -> None:
     """Save etcd to SNAPSHOT in the project."""
-    ((*command, file),) = documented("Taking a snapshot")
+    ((*command, file),) = documented("Taking a snapshot", "backups")
     run_documented(stack, [*command, str(stack.project / file)])

@@ -259,7 +259,7 @@ def test_replacing_the_kubeconfig_changes_no_server_or_node(stack: Stack) -> Non
     before = stack.outputs()["kubeconfig"]
     run = stack.ok(
         *("up", "--yes", "--skip-preview"),
-        *("--replace", "**talos:cluster/kubeconfig:Kubeconfig::cluster-cp-kubeconfig"),
+        *("--replace", "**talos:cluster/kubeconfig:Kubeconfig::*"),
     )
 
     after = credentials(stack.outputs()["kubeconfig"])

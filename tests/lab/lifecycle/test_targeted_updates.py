@@ -50,7 +50,7 @@ UPDATES = [
     "pulumi up --refresh --target '**Firewall**'",
     OPEN_FIREWALL_WITH_CHARTS,
     "pulumi up --target '**::NAME'",
-    "pulumi up --target '**::cluster-cloud-cleanup'",
+    "pulumi up --target '**::*-cloud-cleanup'",
 ]
 REFRESHES = [
     "pulumi refresh --target '**hcloud:index/**'",

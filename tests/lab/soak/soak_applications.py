@@ -22,7 +22,7 @@ from tests.lab.helpers.applications import (
     provider_always_adopts,
 )
 from tests.lab.helpers.documented_restore import (
-    documented,
+    command_lines,
     restore_commands,
     run_documented,
     take_snapshot,
@@ -221,8 +221,9 @@ def _forget_release(stack, name):
 
 def _adopt_all(stack):
     assert {operation for operation, _ in stack.planned()} <= {"create", "update"}
-    _forget_release(stack, "release")
+    stack.set("app:import", "shop/release")
     _run(stack, _manual_command("PULUMI_K8S_UPSERT").partition(" --target")[0])
+    stack.unset("app:import")
 
 
 def _advice(stack, problem):
@@ -364,7 +365,7 @@ def test_a_snapshot_is_restored(stack, heading):
                 _repair(stack, "bin/oxide recover")
             else:
                 run_documented(stack, command)
-        _run(stack, shlex.join(documented("After a restore")[-1]))
+        _run(stack, command_lines("After a restore")[4])
 
     assert deployed_texts(stack) == ["newer"] * 3
     _assert_deploys(stack, "restored")

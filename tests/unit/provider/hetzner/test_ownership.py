@@ -94,7 +94,7 @@ def test_a_new_cluster_cannot_have_the_name_of_a_running_one(cloud: Client) -> N
 
     # A user who lost the state is pointed to the recovery, and is not advised to delete anything.
     assert "oxide:clusterName: demo is the name of a cluster that has servers. " in refusal.reason
-    assert "delete nothing: docs/backups.md, 'The state is lost'" in refusal.reason
+    assert "delete nothing: docs/restore.md" in refusal.reason
     assert "delete the objects" not in refusal.reason
     assert "network demo, server demo-cp-1, server demo-cp-2 and 1 more" in refusal.reason
     # The first run of its own cluster may have ended half-way.
