@@ -10,7 +10,7 @@ import pulumi
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.config_commands import inside
-from oxide_components.settings.argument_messages import POOL_ARGUMENTS
+from oxide_components.settings.argument_messages import POOL_ARGUMENTS, with_arguments
 from oxide_components.settings.checks.all_checks import with_defaults
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.reader import Reader
@@ -18,6 +18,8 @@ from oxide_components.settings.policy import History, never_failing
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import Placeholder, SettingsGroup
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
+
+_RESTORE: Final = "backup.restoreFrom"
 
 _POOL_FIELDS: Final = {**POOL_ARGUMENTS, "fallbackServerTypes": "fallback_server_types"}
 """A program may pass these settings to any pool."""
@@ -27,11 +29,22 @@ _POOL_FIELDS: Final = {**POOL_ARGUMENTS, "fallbackServerTypes": "fallback_server
 def warn_of_unread_settings(
     config: ClusterConfig, history: History, parent: pulumi.Resource
 ) -> None:
-    """Warn only a new cluster, because the difference may be intended."""
+    """Warn an existing cluster only of a restore, because other differences may be intended."""
     has_servers = config.catalogue and config.catalogue.servers
-    if config.form == "stack" or history or has_servers:
+    is_new = not (history or has_servers)
+    if config.form == "stack" or not (is_new or pulumi.Config().get("backup")):
         return
-    if paths := differing_settings(config):
+    paths = differing_settings(config)
+    if _RESTORE in paths:
+        paths.remove(_RESTORE)
+        pulumi.log.warn(
+            f"The stack's {_RESTORE} is ignored, because the program does not pass it to the "
+            f"cluster {config.cluster_name}. That snapshot is neither checked nor restored. Set the "
+            f"argument {with_arguments(_RESTORE, config.form)} instead "
+            "(docs/restore.md#selecting-the-snapshot).",
+            parent,
+        )
+    if paths and is_new:
         pulumi.log.warn(
             "These settings of the stack differ from what the program passes to the cluster "
             f"{config.cluster_name}: {', '.join(paths)}. To apply them, pass them as arguments "

@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 
+import pulumi
+
 from oxide_components.clients.age import decrypt
 from oxide_components.common.formats.user_files import private_keys
 from oxide_components.common.mocked import is_offline
@@ -63,6 +65,16 @@ def snapshot_file(backup: BackupSettings) -> str | None:
         make_directory(directory)
         _fetch(source, bucket, backup.age_key_file, file)
     return str(file)
+
+
+def confirm_snapshot(file: str, cluster_name: str) -> None:
+    """
+    Log the line without which the manual lets nobody erase etcd.
+
+    The program logs it, because the preview of a broken cluster may never reach `Bootstrap`.
+    """
+    if not snapshot_problem(file):
+        pulumi.log.info(f"Snapshot verified: {file} is selected for the cluster {cluster_name}")
 
 
 @contextmanager
