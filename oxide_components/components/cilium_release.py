@@ -29,6 +29,7 @@ from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET
 from oxide_components.settings.outputs import input_of
 
 from .addons.helm_release import RELEASE_TIMEOUT, helm_release
+from .addons.lost_changes import restore_count
 from .addons.objects import named, options_after
 from .addons.wiring import Addons
 from .arguments.spec_types import CiliumReleaseSettings
@@ -193,6 +194,7 @@ def _gateway_api(cluster: Assembly) -> pulumi.Resource:
         manifest=manifest and cast_input(cluster.config.stored("cilium", manifest)),
         digest=digest(manifest),
         kubeconfig=cast_input(cluster.control_plane.provider_kubeconfig),
+        restores=cast_input(restore_count(cluster.control_plane.provider_kubeconfig)),
     )
     return GatewayApi(cluster.scope.name("gateway-api"), props, cluster.scope.options())
 

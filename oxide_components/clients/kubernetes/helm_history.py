@@ -85,10 +85,12 @@ class Revision:
 
 
 class KnowsReleases:
-    """The base class of a resource that records incomplete Helm revisions during a refresh."""
+    """The base class of a resource that records in a refresh which releases to apply again."""
 
     incomplete_releases: pulumi.Output[Mapping[str, str] | None]
     """The last incomplete revision that any refresh has found, by release name."""
+    refreshed_restores: pulumi.Output[int | None]
+    """The number of restores before the last refresh that has reached the cluster."""
 
 
 def incomplete_releases(api: KubernetesApi) -> dict[str, str]:

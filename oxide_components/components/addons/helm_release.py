@@ -12,13 +12,15 @@ import pulumi_kubernetes as kubernetes
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.applied_manifest import applied_manifest
-from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory, KnowsReleases
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory
 from oxide_components.common.process.orphans import end_orphans
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import OxideError, Problem
 from oxide_components.redaction import without_credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.policy import fingerprints, judge
+
+from .lost_changes import release_description
 
 RELEASE_TIMEOUT = 900
 """Seconds that a Helm operation may take."""
@@ -110,7 +112,7 @@ def helm_release(
         version=version,
         repository_opts={"repo": _stored(repository)} if repository else None,
         values=pulumi.Output.from_input(values).apply(checked),
-        description=pulumi.Output.from_input(_description(name, kubeconfig)),
+        description=pulumi.Output.from_input(release_description(name, kubeconfig)),
         timeout=timeout,
         # Keep a failed first install in the state, so that the next `pulumi up` repairs it.
         atomic=False,
@@ -119,23 +121,6 @@ def helm_release(
         take_ownership=take_ownership or None,
         opts=pulumi.ResourceOptions.merge(opts, own),
     )
-
-
-async def _description(release: str, kubeconfig: pulumi.Input[str] | None) -> Any:
-    """
-    Return a release description that changes whenever a refresh finds an incomplete revision.
-
-    The Kubernetes provider's refresh records the values of a pending or failed revision as applied.
-    It does not read the description, so a new description makes it upgrade the release again. The
-    resource that records such revisions is one of the kubeconfig's dependencies.
-    """
-    for resource in await pulumi.Output.from_input(kubeconfig).resources():
-        if isinstance(resource, KnowsReleases):
-            # A preview treats an unset output as unknown, and `future` turns that into None.
-            incomplete = await resource.incomplete_releases.future() or {}
-            if release in incomplete:
-                return f"Applied by Pulumi. Last incomplete: {incomplete[release]}"
-    return None
 
 
 def _stored(address: pulumi.Input[str]) -> pulumi.Input[str]:

@@ -45,6 +45,7 @@ from .chart_values import cloud_controller_values, csi_values, metrics_server_va
 from .credentials import Credentials, hcloud_credentials
 from .etcd_backup import etcd_backup
 from .helm_release import helm_release
+from .lost_changes import restore_count
 from .objects import fixed_secret, id_text, named, options_after
 from .rollouts import Rollouts
 
@@ -169,6 +170,7 @@ class Addons:
             control_planes=access.control_planes,
             kubeconfig=cast_input(self._kubeconfig),
             talosconfig=access.talosconfig,
+            restores=cast_input(restore_count(self._kubeconfig)),
         )
 
     def _storage(

@@ -36,7 +36,9 @@ _PODS = (
 # Not `kubectl logs`: it fails while a kubelet waits for a signed serving certificate.
 _READ_ITS_LOG = (
     "; find the container hcloud-cloud-controller-manager with `talosctl containers -k`, and read "
-    "its log with `talosctl -n NODE logs -k ID`"
+    "its log with `talosctl -n NODE logs -k ID`. A restored cluster can have an old Hetzner token. "
+    "In that case, continue with docs/restore.md#after-a-restore, where `pulumi up --refresh` "
+    "replaces the token"
 )
 
 
@@ -51,6 +53,8 @@ class CloudNodesProps(ClusterAccess):
     server_ids: Mapping[str, str] = field(default_factory=dict)
     addresses: Mapping[str, str] = field(default_factory=dict)
     """The private IP address of each node."""
+    restores: int | None = None
+    """Changes after a restore, whose snapshot can be older than the cloud controller."""
 
 
 class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
@@ -66,7 +70,9 @@ class CloudNodesLifeCycle(LifeCycle[CloudNodesProps]):
     """
 
     def diff(self, olds: CloudNodesProps, news: CloudNodesProps) -> bool:
-        """Return whether the nodes or their servers have changed."""
+        """Return whether the nodes or their servers have changed, or etcd was restored."""
+        if olds.restores != news.restores:
+            return True
         return {*olds.nodes} != {*news.nodes} or olds.server_ids != news.server_ids
 
     def create(self, props: CloudNodesProps) -> CloudNodesProps:

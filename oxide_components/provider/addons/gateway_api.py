@@ -92,6 +92,8 @@ class GatewayApiProps(Properties):
     content trigger an update.
     """
     kubeconfig: Secret = ""
+    restores: int | None = None
+    """Changes after a restore, whose snapshot can lack the CRDs or have older ones."""
 
 
 class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
@@ -117,7 +119,7 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         return [reason] if reason else []
 
     def diff(self, olds: GatewayApiProps, news: GatewayApiProps) -> bool:
-        """Return whether the version or the manifest has changed."""
+        """Return whether any input but the kubeconfig has changed."""
         return olds != replace(news, kubeconfig=olds.kubeconfig)
 
     def create(self, props: GatewayApiProps) -> GatewayApiProps:

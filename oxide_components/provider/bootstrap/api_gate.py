@@ -65,15 +65,15 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         if _needs_api(olds, news):
             api = KubernetesApi(news.kubeconfig)
             _wait_for_any(api, api.servers, news)
-        news = replace(news, incomplete_releases=olds.incomplete_releases)
+        news = _with_history(olds, news)
         return with_selection(olds, news, ELECTION_TIMEOUT)
 
     def previewed(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
-        news = replace(news, incomplete_releases=olds.incomplete_releases)
+        news = _with_history(olds, news)
         return with_selection(olds, news, 0) if is_known(news.kubeconfig) else news
 
     def read(self, props: ApiGateProps) -> ApiGateProps:
-        """Record incomplete Helm revisions. Warn of expiring credentials and an unready API."""
+        """Record what to apply again. Warn of expiring credentials and an unready API."""
         if notice := expiry_notice(kubeconfig=props.kubeconfig, talosconfig=props.talosconfig):
             log_warning(props.urn, f"the stack's {notice}; {renewal_advice(props.kubeconfig)}")
         if has_expired(props.kubeconfig):
@@ -85,10 +85,20 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
                 return replace(props, was_down=True)
+            props = replace(props, refreshed_restores=props.restores)
             if incomplete := incomplete_releases(KubernetesApi(props.kubeconfig)):
                 known = props.incomplete_releases or {}
                 return replace(props, incomplete_releases={**known, **incomplete})
         return props
+
+
+def _with_history(olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+    return replace(
+        news,
+        incomplete_releases=olds.incomplete_releases,
+        restores=(olds.restores or 0) + 1 if news.restore_from else olds.restores,
+        refreshed_restores=olds.refreshed_restores,
+    )
 
 
 def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:

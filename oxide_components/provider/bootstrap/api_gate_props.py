@@ -30,6 +30,10 @@ class ApiGateProps(Properties):
     """Whether a refresh found that the API server at the `serving` URL was not ready."""
     incomplete_releases: Mapping[str, str] | None = None
     """See `KnowsReleases`. Entries stay, because removing one would change the release again."""
+    restores: int | None = None
+    """The number of updates with `restore_from`, each of which may have rolled back etcd."""
+    refreshed_restores: int | None = None
+    """See `KnowsReleases`. It lags, because pods roll out only after the kubelets' restart."""
 
     @property
     def id(self) -> str:

@@ -92,7 +92,11 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
                 f"{_CLEAN_UP}",
             )
         else:
-            log_info(news.urn, f"etcd was restored from {news.restore_from}; {_CLEAN_UP}")
+            log_info(
+                news.urn,
+                f"etcd was restored from {news.restore_from}; {_CLEAN_UP}. Before you refresh the "
+                "stack, follow docs/restore.md#after-a-restore",
+            )
         return news
 
     def with_defaults(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
@@ -120,7 +124,8 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
             return False
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
-        if news.restore_from:
+        # In a refresh, `news` has the inputs of the last update.
+        if news.restore_from and news.run.has_program:
             log_info(
                 news.urn,
                 f"backup.restoreFrom: etcd will be restored from {news.restore_from}, unless a "

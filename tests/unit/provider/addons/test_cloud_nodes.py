@@ -170,3 +170,11 @@ def test_a_node_that_already_has_its_new_servers_id_keeps_its_pods(cluster: Clus
     DictLifeCycle(CloudNodesLifeCycle()).update("x", on_server("7"), on_server("1"))
 
     assert cluster.writes == []
+
+
+def test_the_nodes_are_checked_once_after_a_restore():
+    life_cycle = DictLifeCycle(CloudNodesLifeCycle())
+    restored = {**on_server("1"), "restores": 1}
+
+    assert life_cycle.diff("x", on_server("1"), restored).changes
+    assert not life_cycle.diff("x", restored, restored).changes

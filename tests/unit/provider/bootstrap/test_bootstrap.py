@@ -473,7 +473,8 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
 
     assert talos.calls("bootstrap") == [f"10.0.0.11 bootstrap --recover-from=./etcd.db{flags}"]
     assert messages == [
-        "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
+        "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`. "
+        "Before you refresh the stack, follow docs/restore.md#after-a-restore"
     ]
 
 
@@ -729,7 +730,13 @@ def test_a_new_cluster_needs_no_snapshot() -> None:
     assert _refusals({}, _props()) == []
 
 
+def test_a_refresh_does_not_announce_the_last_restore_again(messages):
+    assert not DictLifeCycle(BootstrapLifeCycle()).diff("demo", _restoring(), _restoring()).changes
+    assert messages == []
+
+
 def test_restore_from_causes_a_bootstrap_diff_but_new_servers_do_not(messages: list[str]) -> None:
+    this_run().has_program = True
     provider = DictLifeCycle(BootstrapLifeCycle())
     assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
     assert messages == []
