@@ -10,6 +10,7 @@ from oxide_components.errors import listed
 from .findings.blocked_addresses import with_blocked_addresses
 from .findings.cluster import findings, verdict
 from .findings.finding import Finding, Severity
+from .findings.mismatches.check import check_mismatches
 from .findings.production import PAGE, Gap, production_gaps, state_backend
 from .output.streams import print_json
 from .report_blocks import Line, Styled, Tone
@@ -33,7 +34,8 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     backend = state_backend(pulumi)
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
     survey.await_starting_pods()
-    all_findings = with_blocked_addresses(survey, findings(survey, pulumi.cluster))
+    mismatches = check_mismatches(survey)
+    all_findings = with_blocked_addresses(survey, findings(survey, pulumi.cluster, mismatches))
     all_findings = [finding.masked() for finding in all_findings]
     if as_json:
         print_json([asdict(finding) for finding in all_findings])

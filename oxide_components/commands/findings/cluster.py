@@ -51,7 +51,9 @@ A value of None matches any value.
 """
 
 
-def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
+def findings(
+    survey: Survey, selected: str | None = None, mismatches: Sequence[Finding] = ()
+) -> list[Finding]:
     """
     Return the problems and warnings of a cluster.
 
@@ -85,6 +87,8 @@ def findings(survey: Survey, selected: str | None = None) -> list[Finding]:
     all_findings += [
         *provider_id_findings(survey),
         *volume_findings(survey),
+        # Before the advice to refresh, which would give a lost PVC an empty volume.
+        *mismatches,
         *_releases(survey),
         *_components(survey),
     ]

@@ -66,6 +66,7 @@ class Topic(StrEnum):
     BUDGETS = "PodDisruptionBudgets"
     BACKUPS = "backups"
     CONDITIONS = "rollout.waitFor"
+    MISMATCHES = "volumes and load balancers"
 
 
 def brief_timeout(nodes: int) -> float:
@@ -104,6 +105,8 @@ class Survey:
         self.topics = [topic for topic in Topic if topic != Topic.CONDITIONS or self._conditions]
         # The logs belong to the check of machine configs, and are named only if they are missing.
         self.topics.remove(Topic.LOGS)
+        # Only `oxide diagnose` adds this check.
+        self.topics.remove(Topic.MISMATCHES)
         self.may_have_etcd_data = True
         self.refused_address: str | None = None
         """This machine's IP address, if the cluster is unreachable and no firewall allows it."""
@@ -116,11 +119,14 @@ class Survey:
             call.result()
 
     @property
+    def ready_api_servers(self) -> list[str]:
+        return [server for server, error in list(self.api_errors.items()) if not error]
+
+    @property
     def is_reachable(self) -> bool:
         """Whether a node responds. The load balancer does not count: it may be open to everyone."""
         own = {endpoint.public_address for endpoint in self.cluster.control_planes}
-        serving = (server for server, error in list(self.api_errors.items()) if not error)
-        return any(urlsplit(server).hostname in own for server in serving) or any(
+        return any(urlsplit(server).hostname in own for server in self.ready_api_servers) or any(
             node.observed.talos_version for node in self.nodes
         )
 
@@ -149,9 +155,8 @@ class Survey:
         """Query the workloads again while pods are starting. `pulumi up` waits only for nodes."""
         if not (self._lacks_pods() and all(node.is_ready for node in self.nodes if node.recorded)):
             return
-        serving = [server for server, error in self.api_errors.items() if not error]
         kubeconfig = self.cluster.outputs["kubeconfig"]
-        api = TimedApi(kubeconfig, STARTING_TIMEOUT + _AFTER_ANSWER, serving)
+        api = TimedApi(kubeconfig, STARTING_TIMEOUT + _AFTER_ANSWER, self.ready_api_servers)
         deadline = time.monotonic() + STARTING_TIMEOUT
         # After an error, the last answers stand, and they report the missing pods.
         with suppress(OxideError):

@@ -1,0 +1,1 @@
+"""Compares the volumes and load balancers in Kubernetes with those at Hetzner."""

@@ -1,0 +1,154 @@
+"""Writes the commands that bind a volume to its PVC again. None of them deletes a volume."""
+
+import json
+import shlex
+from dataclasses import dataclass
+from typing import Any, Final
+
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.scheduling import LOCATION
+from oxide_components.commands.survey.inventory import KubernetesInventory, Manifest
+from oxide_components.common.formats.paths import value_at
+from oxide_components.provider.addons.addon_guard import CSI_DRIVER
+
+_PAGE: Final = "docs/restore.md#a-volume-has-lost-its-pvc"
+_SECRET_PARAMETER: Final = "csi.storage.k8s.io/node-publish-secret-"
+_RETAIN: Final = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+
+
+@dataclass(frozen=True, kw_only=True)
+class UnboundVolume:
+    volume: BoundVolume
+    claim: str
+    """The `namespace/name` of the PVC whose data it has."""
+    live_claim: Manifest | None
+    """The PVC that has this name now."""
+    recorded_claim: Manifest | None
+    """The original PVC, if the state has it."""
+    is_reserved: bool
+    """Whether it has a PV that waits for the PVC."""
+
+    @property
+    def claim_spec(self) -> Manifest:
+        return value_at(self.recorded_claim or self.live_claim, "spec") or {}
+
+    @property
+    def pv_name(self) -> str:
+        return self.volume.labels["pv-name"]
+
+    @property
+    def other_pv(self) -> str | None:
+        name: str | None = value_at(self.live_claim, "spec.volumeName")
+        return None if name == self.pv_name else name
+
+
+def binding_advice(kubernetes: KubernetesInventory, unbound: UnboundVolume) -> str:
+    if unbound.is_reserved and not unbound.other_pv:
+        return f"a PV reserves it until the application creates that PVC ({_PAGE})"
+    classes = kubernetes.storage_classes
+    class_name = unbound.claim_spec.get("storageClassName")
+    if not classes or (class_name and class_name not in classes):
+        return f"create its StorageClass, then run `oxide diagnose` again ({_PAGE})"
+
+    if class_name:
+        advice = f"to bind it again, run `{_command(kubernetes, unbound, classes[class_name])}`"
+    else:
+        # Hetzner does not know whether a volume is encrypted.
+        choices = (
+            f"For {name}: `{_command(kubernetes, unbound, classes[name])}`" for name in classes
+        )
+        advice = (
+            f"to bind it again, run the command for the PVC's StorageClass. {'. '.join(choices)}"
+        )
+    if unbound.other_pv:
+        advice += ". This recreates the PVC, deletes its pods, and keeps its current volume"
+    return f"{advice}. If you do not need the volume, see {_PAGE}"
+
+
+def claim_deletion(kubernetes: KubernetesInventory, claim: str) -> str:
+    """Delete the pods too, because Kubernetes keeps a PVC while they exist."""
+    namespace, _, name = claim.partition("/")
+    pods = [f"pod/{pod}" for pod in kubernetes.consumers.get(claim, ())]
+    return shlex.join(
+        ["kubectl", "-n", namespace, "delete", f"pvc/{name}", *pods, "--ignore-not-found"]
+    )
+
+
+def _command(
+    kubernetes: KubernetesInventory, unbound: UnboundVolume, storage_class: Manifest
+) -> str:
+    commands = []
+    if unbound.volume.server:
+        commands.append(f"hcloud volume detach {unbound.volume.id}")
+    if not unbound.is_reserved:
+        commands.append(f"echo {_argument(_pv(unbound, storage_class))} | kubectl create -f -")
+    if unbound.other_pv:
+        commands += _claim_replacement(kubernetes, unbound)
+    return " && ".join(commands)
+
+
+def _claim_replacement(kubernetes: KubernetesInventory, unbound: UnboundVolume) -> list[str]:
+    """A bound PVC cannot change its PV. Save a copy, because Helm would not create it again."""
+    namespace, _, name = unbound.claim.partition("/")
+    annotations = value_at(unbound.live_claim, "metadata.annotations") or {}
+    of_binding = (key for key in annotations if key.partition("/")[0].endswith(".kubernetes.io"))
+    metadata = {"uid": None, "resourceVersion": None, "annotations": dict.fromkeys(of_binding)}
+    patch = _argument({"metadata": metadata, "spec": {"volumeName": None}})
+    file = f"pvc-{unbound.volume.id}.yaml"
+    return [
+        f"kubectl patch pv {shlex.quote(str(unbound.other_pv))} -p {_argument(_RETAIN)}",
+        f"kubectl -n {namespace} patch pvc {name} --type=merge -p {patch} --dry-run=client -o yaml > {file}",
+        claim_deletion(kubernetes, unbound.claim),
+        f"kubectl apply -f {file}",
+        f"rm {file}",
+    ]
+
+
+def _pv(unbound: UnboundVolume, storage_class: Manifest) -> Manifest:
+    volume = unbound.volume
+    namespace, _, name = unbound.claim.partition("/")
+    location = {"key": LOCATION, "operator": "In", "values": [volume.location.name]}
+    annotations = {"pv.kubernetes.io/provisioned-by": CSI_DRIVER}
+    return {
+        "apiVersion": "v1",
+        "kind": "PersistentVolume",
+        "metadata": {"name": unbound.pv_name, "annotations": annotations},
+        "spec": {
+            "claimRef": {"namespace": namespace, "name": name},
+            "storageClassName": qualified_name(storage_class),
+            "persistentVolumeReclaimPolicy": "Retain",
+            "capacity": {"storage": f"{volume.size}Gi"},
+            "accessModes": unbound.claim_spec.get("accessModes", ["ReadWriteOnce"]),
+            "volumeMode": unbound.claim_spec.get("volumeMode", "Filesystem"),
+            "mountOptions": storage_class.get("mountOptions", []),
+            "csi": _csi_source(unbound, storage_class.get("parameters") or {}),
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [location]}]}},
+        },
+    }
+
+
+def _csi_source(unbound: UnboundVolume, parameters: Manifest) -> Manifest:
+    source: dict[str, Any] = {
+        "driver": CSI_DRIVER,
+        "volumeHandle": str(unbound.volume.id),
+        "fsType": parameters.get("csi.storage.k8s.io/fstype") or parameters.get("fsType", "ext4"),
+    }
+    if f"{_SECRET_PARAMETER}name" in parameters:
+        source["nodePublishSecretRef"] = {
+            key: _expanded(parameters.get(_SECRET_PARAMETER + key, ""), unbound)
+            for key in ("namespace", "name")
+        }
+    return source
+
+
+def _expanded(template: str, unbound: UnboundVolume) -> str:
+    """A StorageClass can name a different Secret for each PVC."""
+    namespace, _, name = unbound.claim.partition("/")
+    text = template.replace("${pvc.namespace}", namespace).replace("${pvc.name}", name)
+    return text.replace("${pv.name}", unbound.pv_name)
+
+
+def _argument(value: Manifest) -> str:
+    return shlex.quote(json.dumps(value, separators=(",", ":")))
