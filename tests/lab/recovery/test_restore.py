@@ -1,5 +1,5 @@
 """
-The restore drill, with the commands of docs/backups.md as printed.
+The restore drill, with the commands of docs/restore.md as printed.
 
 The tests build on each other.
 """
@@ -22,11 +22,11 @@ from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.availability import APPLICATION, deployment
 from tests.lab.helpers.documented_restore import (
     SNAPSHOT,
-    documented,
     restore_commands,
     run_documented,
     take_snapshot,
 )
+from tests.lab.helpers.restore_reader import VERIFIED, Reader
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack
 from tests.support.object_storage import (
     ACCESS_KEY,
@@ -96,6 +96,7 @@ def test_a_damaged_snapshot_is_rejected_before_anything_is_touched(
         in run.text
     )
     assert "talosctl etcd snapshot" in run.text
+    assert VERIFIED not in run.text
     assert TRACEBACK not in run.text
     assert _fingerprint(stack) == before
 
@@ -108,6 +109,7 @@ def test_restore_from_does_not_change_a_running_cluster(stack: Stack, before: Fi
         "nothing was restored by this run, because restore-cp-1 already has etcd data" in run.text
     )
     assert "pulumi config rm --path backup.restoreFrom" in run.text
+    assert VERIFIED in run.text
     assert "lost" in _config_maps(stack)
     assert _fingerprint(stack) == before
     stack.unset("backup.restoreFrom")
@@ -117,7 +119,8 @@ def test_scheduled_backups_can_be_enabled_on_a_running_cluster(
     stack: Stack, before: Fingerprint, storage: ObjectStorage
 ) -> None:
     _set_bucket(stack, storage)
-    stack.set("backup.schedule", "0 3 * * *")
+    # The Helm value is for a later test, because the snapshot lacks it.
+    stack.set_all({"backup.schedule": "0 3 * * *", "cilium.values.policyEnforcementMode": "always"})
     stack.up()
     _back_up(stack, "first", "condition=complete")
 
@@ -250,12 +253,15 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
 
 def test_the_documented_commands_after_a_restore_succeed_without_a_reboot(stack: Stack) -> None:
     before = _fingerprint(stack)
-    for command in documented("After a restore"):
-        run_documented(stack, command)
+    reader = Reader(stack)
+    reader.restart_nodes()
+    reader.refresh()
 
     stack.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")
     # The CronJob is newer than the snapshot.
     stack.kubectl("-n", "kube-system", "get", "cronjob", "etcd-backup")
+    config = stack.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o=yaml")
+    assert "enable-policy: always" in config
     assert _fingerprint(stack) == before
 
 

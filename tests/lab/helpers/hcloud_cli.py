@@ -1,0 +1,29 @@
+"""A substitute for the `hcloud` commands of a restore, on machines that lack that CLI."""
+
+import os
+import sys
+
+from hcloud import Client
+
+
+def main(arguments):
+    endpoint = os.environ["HCLOUD_ENDPOINT"]
+    cloud = Client(os.environ["HCLOUD_TOKEN"], api_endpoint=endpoint, poll_interval=0.1)
+    match arguments:
+        case ["volume", "detach", volume_id]:
+            cloud.volumes.get_by_id(int(volume_id)).detach().wait_until_finished()
+        case ["volume", "list", "-l", selector, "-o", "noheader", "-o", "columns=id"]:
+            for volume in cloud.volumes.get_all(label_selector=selector):
+                print(volume.id)
+        case ["volume", "add-label", "--overwrite", volume_id, label]:
+            volume = cloud.volumes.get_by_id(int(volume_id))
+            key, value = label.split("=")
+            volume.update(labels={**volume.labels, key: value})
+        case ["load-balancer", "delete", balancer_id]:
+            cloud.load_balancers.get_by_id(int(balancer_id)).delete()
+        case _:
+            sys.exit(f"unknown command: hcloud {' '.join(arguments)}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
