@@ -37,6 +37,8 @@ async def _read() -> State:
             return await _resources_of(name)
         except grpc.RpcError as error:
             reason = str(grpc_error_to_exception(error))
+        except Exception as error:
+            reason = str(error)
     pulumi.log.warn(
         f"could not check whether a component was renamed or a provider was exchanged: {reason}"
     )

@@ -45,7 +45,7 @@ class VerifiedCluster(SurveyedCluster):
         """The container states of pods that are not healthy."""
         self.without_logs: set[str] = set()
         self.on_create: Callable[[str], None] = lambda _name: None
-        self.record("CloudCleanup", "cleanup", network_id="7")
+        self.record("CloudCleanup", "cleanup", network_id="7", subnets=[])
         self.outputs["join"]["name"] = "demo"
         for address, machine in self.talos.items():
             machine |= {

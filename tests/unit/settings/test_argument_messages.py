@@ -69,7 +69,7 @@ UNCHANGED = (
             "cluster",
             kubernetes_step_problem("1.36.8", "1.35.4"),
             "Kubernetes 1.36.8 cannot be downgraded to 1.35.4, an older minor version; set "
-            "kubernetes_version to 1.36.8 to stay at 1.36, or restore a snapshot into a new cluster",
+            "kubernetes_version to 1.36.8 to stay at 1.36, or restore a snapshot into a new cluster (docs/restore.md#restoring-into-a-new-stack)",
         ),
         ("stack", "Run `pulumi config set podCidr x`", "Run `pulumi config set podCidr x`"),
         *((form, UNCHANGED, UNCHANGED) for form in ("cluster", "composed", "schema")),
