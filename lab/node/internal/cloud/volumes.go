@@ -222,6 +222,8 @@ func (v *volumes) release(ctx context.Context) error {
 			if err := v.delete(ctx, pv); err != nil {
 				failed = append(failed, fmt.Errorf("volume %s: %w", pv.Name, err))
 			}
+		} else if slices.Contains(pv.Finalizers, deleting) {
+			failed = append(failed, v.removeFinalizer(ctx, pv))
 		}
 	}
 
@@ -258,8 +260,12 @@ func (v *volumes) delete(ctx context.Context, pv *corev1.PersistentVolume) error
 		return err
 	}
 
-	fresh.Finalizers = slices.DeleteFunc(fresh.Finalizers, func(f string) bool { return f == deleting })
-	_, err = v.kubernetes.CoreV1().PersistentVolumes().Update(ctx, fresh, metav1.UpdateOptions{})
+	return v.removeFinalizer(ctx, fresh)
+}
+
+func (v *volumes) removeFinalizer(ctx context.Context, pv *corev1.PersistentVolume) error {
+	pv.Finalizers = slices.DeleteFunc(pv.Finalizers, func(f string) bool { return f == deleting })
+	_, err := v.kubernetes.CoreV1().PersistentVolumes().Update(ctx, pv, metav1.UpdateOptions{})
 
 	return err
 }
