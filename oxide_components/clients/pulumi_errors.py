@@ -50,7 +50,9 @@ def is_unreachable_cluster(reason: str) -> bool:
 
 
 def is_aborted_program(reason: str) -> bool:
-    """Return whether the program failed only because the engine had stopped at another error."""
+    """Return whether an error only says that the engine has stopped at another error."""
+    if reason == "preview failed":
+        return True
     return re.search("(?i)resource monitor (shut down|has terminated)", reason) is not None
 
 

@@ -206,7 +206,8 @@ def test_ctrl_c_during_the_preview_stops_the_replacement_of_a_server(pulumi, mon
 
 def test_a_failed_lookup_is_repaired_in_two_updates(pulumi):
     _write_preview(
-        "error: Preview failed: failed to read resource state due to unreachable cluster"
+        "error: Preview failed: failed to read resource state due to unreachable cluster",
+        "error: preview failed",
     )
 
     assert update_during_outage(pulumi, confirmed=True) == 0

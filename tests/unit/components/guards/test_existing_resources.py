@@ -1,13 +1,14 @@
 """A renamed or replaced component must not create what the cluster already has."""
 
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pulumi
 import pulumi_hcloud as hcloud
 import pulumiverse_talos as talos
 import pytest
 from pulumi.runtime import mocks
+from pulumi.runtime.mocks import MockMonitor
 
 from oxide_components.clients.hetzner.api import NETWORK
 from oxide_components.components.guards import moved, new_secrets
@@ -137,7 +138,7 @@ def test_another_stacks_network_is_not_reported_as_renamed(listing):
 
 def test_an_unreadable_state_is_a_warning(monkeypatch):
     warnings = []
-    monkeypatch.setattr(pulumi.runtime, "invoke_async", AsyncMock(side_effect=OSError("denied")))
+    monkeypatch.setattr(MockMonitor, "Invoke", Mock(side_effect=OSError("denied")))
     monkeypatch.setattr(pulumi.log, "warn", warnings.append)
     prepare()
 
