@@ -45,7 +45,7 @@ NEVER_NULL = {
     ),
     "BoundServerType": ("name", "architecture", "cores", "disk", "memory"),
     "BoundSSHKey": ("id", "name", "labels", "public_key"),
-    "BoundVolume": ("id", "name", "labels", "location", "protection", "size"),
+    "BoundVolume": ("id", "name", "labels", "created", "location", "protection", "size"),
     "FirewallResourceLabelSelector": ("selector",),
 }
 """Add only fields that https://docs.hetzner.cloud lists as required and not nullable."""

@@ -52,6 +52,11 @@ class KubernetesInventory:
             self.attachments[pv_name].append(attachment)
 
     @cached_property
+    def volume_ids(self) -> dict[str, str]:
+        """The volume ID of each PV, by its name."""
+        return {qualified_name(pv): id_ for id_, pvs in self.pvs.items() for pv in pvs}
+
+    @cached_property
     def nodes(self) -> dict[str, KubeNode]:
         return {node.name: node for node in self._api.list_nodes()}
 

@@ -40,7 +40,7 @@ def warn_of_unread_settings(
         pulumi.log.warn(
             f"The stack's {_RESTORE} is ignored, because the program does not pass it to the "
             f"cluster {config.cluster_name}. That snapshot is neither checked nor restored. Set the "
-            f"argument {with_arguments(_RESTORE, config.form)} instead "
+            f"argument {with_arguments(_RESTORE, config.form)} in the program "
             "(docs/restore.md#selecting-the-snapshot).",
             parent,
         )

@@ -78,19 +78,23 @@ class Reader:
     def follow_advice(self, plain_claims=()):
         """Step 4. Given a choice of StorageClasses, only `plain_claims` get the unencrypted one."""
         for _ in range(4):
-            repairs = [self._follow(finding, plain_claims) for finding in self.findings()]
+            report = self.attempt(command_lines("After a restore")[3]).stdout
+            findings = re.findall(".*\n  -> .*", report.partition("Checked:")[0])
+            repairs = [self._follow(finding, plain_claims) for finding in findings]
             if not any(repairs):
                 return
         raise AssertionError("the advice does not end")
 
     def _follow(self, finding, plain_claims):
         """Return whether the finding has a command."""
-        commands = _REPAIR.findall(finding["next_step"])
+        commands = _REPAIR.findall(finding)
         if commands:
-            is_plain = any(claim in finding["problem"] for claim in plain_claims)
+            is_plain = any(claim in finding for claim in plain_claims)
             self.run(commands[0 if is_plain else -1])
-        elif annotation := re.search(r"annotation `\S+ (\S+)`", finding["next_step"]):
+        elif annotation := re.search(r"annotation `\S+ (\S+)`", finding):
             self.stack.set("app:balancer", annotation[1])
+        elif "metadata.name" in finding:
+            self.stack.set("app:claim", re.search(r"PVC \S+/(\S+)", finding)[1])
         return bool(commands)
 
     def refresh(self):

@@ -64,12 +64,15 @@ kubernetes.helm.v3.Release(
 
 
 def database(name, storage_class):
-    metadata = {"name": name, "annotations": {"pulumi.com/skipAwait": "true"}}
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
+    # Pulumi generates the name of one PVC.
+    claim_name = app.get("claim") if name == "encrypted" else name
+    size = app.get("size") or "10Gi"
+    metadata = {"name": claim_name, "annotations": {"pulumi.com/skipAwait": "true"}}
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
     claim["storageClassName"] = storage_class
-    kubernetes.core.v1.PersistentVolumeClaim(name, metadata=metadata, spec=claim, opts=inside)
+    pvc = kubernetes.core.v1.PersistentVolumeClaim(name, metadata=metadata, spec=claim, opts=inside)
     pod = {"containers": [{"name": "box", "image": "lab/box:1"}]}
-    pod["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]
+    pod["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": pvc.metadata.name}}]
     template = {"metadata": {"labels": {"app": name}}, "spec": pod}
     spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
     kubernetes.apps.v1.Deployment(name, metadata={"name": name}, spec=spec, opts=inside)
@@ -79,7 +82,7 @@ database("moved", "hcloud-volumes")
 if app.get("newer"):
     database("plain", "hcloud-volumes")
     database("encrypted", "hcloud-volumes-encrypted")
-    annotations = {"load-balancer.hetzner.cloud/name": app.get("balancer")}
+    annotations = {"load-balancer.hetzner.cloud/name": app.get("balancer")} if app.get("balancer") else {}
     spec = {"type": "LoadBalancer", "selector": {"app": "plain"}, "ports": [{"port": 80}]}
     kubernetes.core.v1.Service("site", metadata={"name": "site", "annotations": annotations}, spec=spec, opts=inside)
 else:
@@ -265,6 +268,33 @@ def test_the_applications_come_back_from_an_old_snapshot(new_stack, name, headin
     assert len(stack.cloud.volumes.get_all()) == volume_count
 
 
+def test_a_program_gets_its_volumes_back_after_a_premature_refresh(new_stack):
+    stack = new_stack("hasty-drill", controlPlanes=1, workers=1)
+    reader = Reader(stack)
+    enable_addons(stack, "cloudController", "csi")
+    stack.up()
+    take_snapshot(stack)
+    # Without a chart, the lookup alone fails the preview.
+    _write_program(stack, CLUSTER + re.sub(".*v4.Chart.*", "", APPLICATIONS))
+    stack.set("app:claim", "encrypted")
+    _deploy_newer(stack)
+    applications = _applications(stack)
+
+    reader.select_snapshot()
+    reader.erase_etcd(WIPED)
+    assert RESTORED in reader.run("bin/oxide recover --yes")
+    reader.restart_nodes()
+    reader.refresh()
+    assert _applications(stack) != applications
+    reader.follow_advice()
+    assert _applications(stack) == applications
+    stack.set("app:size", "20Gi")
+    reader.run("pulumi up")
+
+    assert _field(stack, "pvc/plain", ".spec.resources.requests.storage") == "20Gi"
+    _assert_recovered(reader, applications)
+
+
 def test_a_new_stack_rolls_back_kubernetes_and_keeps_the_applications(new_stack):
     settings = {"controlPlanes": 1, "workers": 2, "kubernetesVersion": OLD_KUBERNETES}
     old = new_stack("upgraded-drill", deleteVolumes=True, **settings)
@@ -300,6 +330,7 @@ def test_a_new_stack_rolls_back_kubernetes_and_keeps_the_applications(new_stack)
     reader.follow_advice(plain_claims=["default/plain"])
     _write_program(stack, CLUSTER + APPLICATIONS)
     stack.set_all({"app:newer": True, "app:balancer": balancer, "app:import": "default/release"})
+    stack.set("app:claim", next(name for name in applications[0] if "encrypted" in name))
     reader.run(
         command_lines("Adopting existing objects", "troubleshooting")[0].split(" --target")[0]
     )

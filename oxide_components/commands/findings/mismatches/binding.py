@@ -3,6 +3,7 @@
 import json
 import shlex
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any, Final
 
 from hcloud.volumes import BoundVolume
@@ -13,8 +14,13 @@ from oxide_components.commands.survey.inventory import KubernetesInventory, Mani
 from oxide_components.common.formats.paths import value_at
 from oxide_components.provider.addons.addon_guard import CSI_DRIVER
 
-_PAGE: Final = "docs/restore.md#a-volume-has-lost-its-pvc"
+PAGE: Final = "docs/restore.md#a-volume-has-lost-its-pvc"
 _SECRET_PARAMETER: Final = "csi.storage.k8s.io/node-publish-secret-"
+_BINDING_PREFIXES: Final = (
+    "pv.kubernetes.io/",
+    "volume.kubernetes.io/",
+    "volume.beta.kubernetes.io/",
+)
 _RETAIN: Final = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
 
 
@@ -27,12 +33,16 @@ class UnboundVolume:
     """The PVC that has this name now."""
     recorded_claim: Manifest | None
     """The original PVC, if the state has it."""
-    is_reserved: bool
-    """Whether it has a PV that waits for the PVC."""
+    reservation: Manifest | None
+    """Its PV, if it has one that waits for the PVC."""
 
     @property
     def claim_spec(self) -> Manifest:
-        return value_at(self.recorded_claim or self.live_claim, "spec") or {}
+        """What is known of its StorageClass and modes. Those of an earlier PVC can differ."""
+        created = value_at(self.live_claim, "metadata.creationTimestamp")
+        is_later = created and datetime.fromisoformat(created) >= self.volume.created
+        later_claim = self.live_claim if is_later else None
+        return value_at(self.reservation or self.recorded_claim or later_claim, "spec") or {}
 
     @property
     def pv_name(self) -> str:
@@ -45,26 +55,31 @@ class UnboundVolume:
 
 
 def binding_advice(kubernetes: KubernetesInventory, unbound: UnboundVolume) -> str:
-    if unbound.is_reserved and not unbound.other_pv:
-        return f"a PV reserves it until the application creates that PVC ({_PAGE})"
+    if unbound.reservation and not unbound.other_pv:
+        return _reservation_advice(unbound)
     classes = kubernetes.storage_classes
     class_name = unbound.claim_spec.get("storageClassName")
     if not classes or (class_name and class_name not in classes):
-        return f"create its StorageClass, then run `oxide diagnose` again ({_PAGE})"
+        return f"create its StorageClass, then run `oxide diagnose` again ({PAGE})"
 
+    commands = {name: _command(kubernetes, unbound, classes[name]) for name in classes}
     if class_name:
-        advice = f"to bind it again, run `{_command(kubernetes, unbound, classes[class_name])}`"
+        step = f"run `{commands[class_name]}`"
     else:
         # Hetzner does not know whether a volume is encrypted.
-        choices = (
-            f"For {name}: `{_command(kubernetes, unbound, classes[name])}`" for name in classes
-        )
-        advice = (
-            f"to bind it again, run the command for the PVC's StorageClass. {'. '.join(choices)}"
-        )
+        choices = ". ".join(f"For {name}: `{command}`" for name, command in commands.items())
+        step = f"run the command for the StorageClass that it was created with. {choices}"
     if unbound.other_pv:
-        advice += ". This recreates the PVC, deletes its pods, and keeps its current volume"
-    return f"{advice}. If you do not need the volume, see {_PAGE}"
+        step += ". This recreates the PVC, deletes its pods, and keeps its current volume"
+    return f"if this volume has the data that the PVC needs, {step}. Otherwise see {PAGE}"
+
+
+def _reservation_advice(unbound: UnboundVolume) -> str:
+    advice = "a PV reserves it for a PVC of exactly that name"
+    annotations = value_at(unbound.recorded_claim, "metadata.annotations") or {}
+    if "pulumi.com/autonamed" in annotations:
+        advice += ". Pulumi would generate another, so set it as metadata.name in your program"
+    return f"{advice} ({PAGE})"
 
 
 def claim_deletion(kubernetes: KubernetesInventory, claim: str) -> str:
@@ -82,26 +97,33 @@ def _command(
     commands = []
     if unbound.volume.server:
         commands.append(f"hcloud volume detach {unbound.volume.id}")
-    if not unbound.is_reserved:
+    if not unbound.reservation:
         commands.append(f"echo {_argument(_pv(unbound, storage_class))} | kubectl create -f -")
     if unbound.other_pv:
-        commands += _claim_replacement(kubernetes, unbound)
+        commands += _claim_replacement(kubernetes, unbound, qualified_name(storage_class))
     return " && ".join(commands)
 
 
-def _claim_replacement(kubernetes: KubernetesInventory, unbound: UnboundVolume) -> list[str]:
+def _claim_replacement(
+    kubernetes: KubernetesInventory, unbound: UnboundVolume, class_name: str
+) -> list[str]:
     """A bound PVC cannot change its PV. Save a copy, because Helm would not create it again."""
     namespace, _, name = unbound.claim.partition("/")
     annotations = value_at(unbound.live_claim, "metadata.annotations") or {}
-    of_binding = (key for key in annotations if key.partition("/")[0].endswith(".kubernetes.io"))
+    of_binding = (key for key in annotations if key.startswith(_BINDING_PREFIXES))
     metadata = {"uid": None, "resourceVersion": None, "annotations": dict.fromkeys(of_binding)}
-    patch = _argument({"metadata": metadata, "spec": {"volumeName": None}})
+    patch = _argument(
+        {"metadata": metadata, "spec": {"volumeName": None, "storageClassName": class_name}}
+    )
     file = f"pvc-{unbound.volume.id}.yaml"
     return [
         f"kubectl patch pv {shlex.quote(str(unbound.other_pv))} -p {_argument(_RETAIN)}",
-        f"kubectl -n {namespace} patch pvc {name} --type=merge -p {patch} --dry-run=client -o yaml > {file}",
+        f"kubectl -n {namespace} patch pvc {name} --type=merge -p {patch} "
+        f"--dry-run=client --show-managed-fields -o yaml > {file}",
         claim_deletion(kubernetes, unbound.claim),
         f"kubectl apply -f {file}",
+        # Return the fields to their managers, whose next change would otherwise conflict.
+        f"kubectl patch -f {file} --type=merge --patch-file {file}",
         f"rm {file}",
     ]
 
@@ -151,4 +173,5 @@ def _expanded(template: str, unbound: UnboundVolume) -> str:
 
 
 def _argument(value: Manifest) -> str:
-    return shlex.quote(json.dumps(value, separators=(",", ":")))
+    """Keep the spaces: the filter of the output omits compact JSON as a quoted object."""
+    return shlex.quote(json.dumps(value))

@@ -1,5 +1,6 @@
 """Detects volumes that have lost their PVC, and PVs that have lost their volume."""
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 from typing import Final
 
@@ -13,7 +14,7 @@ from oxide_components.common.formats.paths import value_at
 from oxide_components.provider.teardown.verify_objects import is_test_volume
 
 from .attachments import unmount_advice
-from .binding import UnboundVolume, binding_advice, claim_deletion
+from .binding import PAGE, UnboundVolume, binding_advice, claim_deletion
 from .comparison import Comparison, claim_of
 
 _MAX_LABEL_LENGTH: Final = 63
@@ -21,12 +22,22 @@ _MAX_LABEL_LENGTH: Final = 63
 
 def claim_findings(comparison: Comparison) -> Iterator[Finding]:
     unbound_volumes = list(_unbound_volumes(comparison))
+    candidates = Counter(unbound.claim for unbound in unbound_volumes)
     for unbound in unbound_volumes:
         volume = unbound.volume
         step = unmount_advice(comparison, volume) or binding_advice(comparison.kubernetes, unbound)
+        if candidates[unbound.claim] > 1 and not unbound.reservation:
+            # With two PVs, Kubernetes could bind the wrong one.
+            step = (
+                "several volumes were created for this PVC. Unless this one has the data that it "
+                f"needs, run `hcloud volume remove-label {volume.id} pvc-name`, which keeps the "
+                f"volume. Then run `oxide diagnose` again ({PAGE})"
+            )
         # Only a warning, because the volume may have been kept on purpose.
-        yield Finding(f"volume {volume.id}", _description(unbound), step, Severity.WARNING)
-    yield from _deleted_volumes(comparison, {unbound.claim for unbound in unbound_volumes})
+        yield Finding(
+            f"volume {volume.id}", _description(comparison, unbound), step, Severity.WARNING
+        )
+    yield from _deleted_volumes(comparison, candidates)
 
 
 def _unbound_volumes(comparison: Comparison) -> Iterator[UnboundVolume]:
@@ -49,7 +60,7 @@ def _unbound_volumes(comparison: Comparison) -> Iterator[UnboundVolume]:
             claim=name,
             live_claim=live,
             recorded_claim=recorded.get(uid),
-            is_reserved=bool(pvs),
+            reservation=pvs[0] if pvs else None,
         )
 
 
@@ -71,19 +82,22 @@ def _as_labelled(claim: str) -> str:
     return f"{namespace}/{name[-_MAX_LABEL_LENGTH:].lstrip('-.')}"
 
 
-def _description(unbound: UnboundVolume) -> str:
-    volume = unbound.volume
+def _description(comparison: Comparison, unbound: UnboundVolume) -> str:
     state = "is not bound" if unbound.live_claim else "does not exist"
     if unbound.other_pv:
-        state = f"uses the PV {unbound.other_pv} instead"
-    return (
-        f"has the data of PVC {unbound.claim} ({volume.size} GB, created "
-        f"{volume.created:%Y-%m-%d %H:%M} UTC), but that PVC {state}"
-    )
+        state = f"uses the PV {unbound.other_pv}"
+        volume_id = comparison.kubernetes.volume_ids.get(unbound.other_pv, "")
+        if current := comparison.hetzner.volumes.get(volume_id):
+            state = f"uses volume {current.id} from {_creation_time(current)}"
+    return f"was created for PVC {unbound.claim} on {_creation_time(unbound.volume)}, but that PVC {state}"
+
+
+def _creation_time(volume: BoundVolume) -> str:
+    return f"{volume.created:%Y-%m-%d %H:%M} UTC"
 
 
 def _deleted_volumes(comparison: Comparison, with_successor: Collection[str]) -> Iterator[Finding]:
-    """Skip the PVCs in `with_successor`, which were created again and have data after all."""
+    """The PVCs in `with_successor` were created again, and may have data after all."""
     kubernetes = comparison.kubernetes
     missing = sorted(kubernetes.pvs.keys() - comparison.hetzner.volumes.keys())
     for pv in (pv for volume_id in missing for pv in kubernetes.pvs[volume_id]):
@@ -91,7 +105,9 @@ def _deleted_volumes(comparison: Comparison, with_successor: Collection[str]) ->
         claim = claim_of(pv)
         problem = f"its volume {pv['spec']['csi']['volumeHandle']} is not in the Hetzner project"
         is_bound = value_at(kubernetes.claims.get(claim), "spec.volumeName") == name
-        if is_bound and claim not in with_successor:
+        if is_bound and claim in with_successor:
+            yield Finding(f"PVC {claim}", problem, "follow the advice for its other volume above")
+        elif is_bound:
             step = (
                 "a deleted volume's data can only come from a volume backup. To delete the PVC and "
                 f"its pods, run `{claim_deletion(kubernetes, claim)}` "
@@ -99,6 +115,6 @@ def _deleted_volumes(comparison: Comparison, with_successor: Collection[str]) ->
             )
             yield Finding(f"PVC {claim}", problem, step)
         # With the policy Delete, the driver is about to delete the PV.
-        elif not is_bound and pv["spec"]["persistentVolumeReclaimPolicy"] == "Retain":
+        elif pv["spec"]["persistentVolumeReclaimPolicy"] == "Retain":
             step = f"run `kubectl delete pv {name} --wait=false`"
             yield Finding(f"PV {name}", problem, step, Severity.WARNING)

@@ -66,8 +66,8 @@ class Shop:
         manifest = {"metadata": {"name": volume.name}, "spec": spec, "status": {"phase": phase}}
         self.kubernetes.add(PVS, manifest)
 
-    def claim(self, uid="old", name="db", **spec):
-        metadata = {"namespace": "shop", "name": name, "uid": uid}
+    def claim(self, uid="old", name="db", created="2999-01-01T00:00:00Z", **spec):
+        metadata = {"namespace": "shop", "name": name, "uid": uid, "creationTimestamp": created}
         manifest = {"metadata": metadata, "spec": {"storageClassName": "encrypted", **spec}}
         self.kubernetes.add(f"{SHOP}/persistentvolumeclaims", manifest)
 
@@ -114,6 +114,9 @@ def shop(demo):
 
 def _only_finding(demo):
     ((subject, text),) = demo.findings().items()
+    if "{" in text:
+        # Only the plain output passes the filter for quoted objects.
+        assert text.partition(" -> ")[2] in demo.run("diagnose")[1]
     return f"{subject}: {text}"
 
 
@@ -252,7 +255,7 @@ def test_a_volume_without_a_pvc_gets_a_command_for_each_storage_class(demo, shop
 
     finding = _only_finding(demo)
 
-    assert finding.startswith(f"volume {volume.id}: warning: has the data of PVC shop/db")
+    assert finding.startswith(f"volume {volume.id}: warning: was created for PVC shop/db")
     assert f"For plain: `hcloud volume detach {volume.id} && " in finding
     plain, encrypted = _pv_specs(finding)
     assert plain["csi"] == {"driver": DRIVER, "volumeHandle": str(volume.id), "fsType": "ext4"}
@@ -294,7 +297,7 @@ def test_a_pvc_with_a_new_volume_is_deleted_only_after_that_is_retained(demo, sh
 
     finding = _only_finding(demo)
 
-    assert re.search("patch pv pvc-new -p \\S+Retain.* -n shop delete pvc/db pod/db-0 --", finding)
+    assert re.search("patch pv pvc-new -p [^&]+Retain.* -n shop delete pvc/db pod/db-0 --", finding)
     assert bool(_pv_specs(finding)) != is_reserved
 
 
@@ -336,9 +339,36 @@ def test_a_pvc_without_a_volume_is_a_problem(demo, shop):
 
 def test_a_pvc_that_was_recreated_after_the_snapshot_gets_its_newer_volume(demo, shop):
     shop.bound_volume().delete()
+    shop.claim(created="2020-01-01T00:00:00Z", volumeName="pvc-old")
     newer = shop.volume("new")
 
-    assert _only_finding(demo).startswith(f"volume {newer.id}:")
+    findings = demo.findings()
+
+    classes = [pv["storageClassName"] for pv in _pv_specs(findings[f"volume {newer.id}"])]
+    assert classes == ["plain", "encrypted"]
+    assert findings["PVC shop/db"].startswith("problem:")
+    assert "kubectl" not in findings["PVC shop/db"]
+
+
+def test_only_one_of_several_volumes_of_a_pvc_is_reserved(demo, shop):
+    wanted = shop.volume()
+    empty = shop.volume("empty")
+    findings = str(demo.findings())
+    assert f"`hcloud volume remove-label {empty.id} pvc-name`" in findings
+    assert "kubectl" not in findings
+
+    del empty.labels["pvc-name"]
+    empty.update(labels=empty.labels)
+
+    assert _pv_specs(_only_finding(demo))[0]["csi"]["volumeHandle"] == str(wanted.id)
+
+
+def test_a_generated_name_has_to_be_set_in_the_program(demo, shop):
+    shop.pv(shop.volume(), "Available")
+    metadata = {"uid": "old", "annotations": {"pulumi.com/autonamed": "true"}}
+    demo.record("kubernetes:core/v1:PersistentVolumeClaim", "db", metadata=metadata)
+
+    assert "set it as metadata.name" in _only_finding(demo)
 
 
 def test_only_a_retained_pv_without_a_volume_needs_deleting(demo, shop):
