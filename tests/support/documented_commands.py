@@ -53,6 +53,7 @@ NOT_RUN = {
     r"talosctl -n NODE logs -k ID": "test_create_and_scale.py::test_a_log_is_read_through_talos_as_documented",
     r"kubectl (.* )?logs\b": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
+    r"kubectl -n NAMESPACE delete pv/": "the cluster has no PVC",
     r"kubectl delete node": "the node registers again with its next boot only",
     r"talosctl .* (config new|list /var/log)\b": "test_real_nodes.py::test_the_documented_talosctl_commands_succeed",
     r"pulumi refresh --preview-only": "it conflicts with PULUMI_SKIP_CONFIRMATIONS, which the other commands need",
