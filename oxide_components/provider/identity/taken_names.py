@@ -42,7 +42,7 @@ def taken_refusal(run: Run, cluster_name: str) -> str | None:
         return (
             f"{taken} that has servers. This Hetzner project contains its {_named(namesakes)}. "
             f"{_RENAMED} If the cluster is yours and you lost its Pulumi state, delete nothing: "
-            "docs/restore.md explains how to recover the cluster with a saved "
+            "docs/restore.md#which-case-is-mine explains how to recover the cluster with a saved "
             f"talosconfig or with exported secrets. {other}"
         )
     return (

@@ -52,9 +52,11 @@ UPDATES = [
     "pulumi up --target '**::NAME'",
     "pulumi up --target '**::*-cloud-cleanup'",
 ]
+WHOLE_CLUSTER = "pulumi up --refresh --target '**oxide:index:**'"
+"""It runs before any change is pending, because it would apply all of them."""
 REFRESHES = [
     "pulumi refresh --target '**hcloud:index/**'",
-    "pulumi refresh --target '**hcloud:index/server:Server::cluster-cp-*'",
+    "pulumi refresh --target '**oxide:index:**$hcloud:index/server:Server::*'",
     f"pulumi refresh --exclude '{KUBERNETES_OBJECTS}'",
 ]
 DESTROYS = ["pulumi destroy --exclude '**PrimaryIp::ingress'", "pulumi destroy --exclude-protected"]
@@ -66,6 +68,7 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     with (stack.project / "__main__.py").open("a") as program:
         program.write(OWN_RESOURCES)
     stack.up()
+    _run(stack, f"{WHOLE_CLUSTER} --expect-no-changes")
     stack.set_all(PENDING)
     return stack
 
@@ -82,7 +85,7 @@ def test_every_targeted_command_that_oxide_suggests_is_tested() -> None:
     text = git(ROOT, "grep", "-hE", pattern, "--", *paths)
     flags = set(re.findall(r"--(?:target|exclude)(?:-protected| '[^'{]*')", text))
 
-    tried = " ".join([*UPDATES, *REFRESHES, *DESTROYS])
+    tried = " ".join([*UPDATES, WHOLE_CLUSTER, *REFRESHES, *DESTROYS])
     assert flags
     assert [flag for flag in flags if flag not in tried] == []
 

@@ -200,7 +200,7 @@ def test_oxide_docs_prints_the_section_that_an_error_of_a_second_stack_cites(
     refused = project.run("preview")
     project.ok("stack", "rm", "--yes", "second")
     project.ok("stack", "select", "prod")
-    citation = re.findall(r"docs/backups\.md, '.+?'", refused.text)[0]
+    citation = re.findall(r"docs/restore\.md#\S+", refused.text)[0]
 
     section = project.oxide("docs", citation).stdout
 
