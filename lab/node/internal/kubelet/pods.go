@@ -20,6 +20,9 @@ const AnnotationCNI = "lab.oxide/cni"
 // AnnotationWaiting keeps the containers of a new pod waiting with this reason, such as CrashLoopBackOff, until it is removed.
 const AnnotationWaiting = "lab.oxide/waiting"
 
+// AnnotationPodTime overrides Kubelet.PodTime for one pod, with a value such as 8s.
+const AnnotationPodTime = "lab.oxide/pod-time"
+
 // mirrorAnnotation is on the API's image of a static pod.
 const mirrorAnnotation = "kubernetes.io/config.mirror"
 
@@ -143,13 +146,18 @@ type transition struct {
 
 // timeLeft tells how much longer a pod takes to start or, once it is deleted, to end. The first call starts the clock.
 func (k *Kubelet) timeLeft(pod *corev1.Pod) time.Duration {
+	podTime, err := time.ParseDuration(pod.Annotations[AnnotationPodTime])
+	if err != nil {
+		podTime = k.PodTime
+	}
+
 	key := transition{pod: pod.UID, ends: pod.DeletionTimestamp != nil}
-	if k.PodTime == 0 || key.ends && pod.Status.Phase != corev1.PodRunning {
+	if podTime == 0 || key.ends && pod.Status.Phase != corev1.PodRunning {
 		return 0
 	}
 
 	if _, begun := k.transitions[key]; !begun {
-		k.transitions[key] = time.Now().Add(k.PodTime)
+		k.transitions[key] = time.Now().Add(podTime)
 	}
 
 	if key.ends {

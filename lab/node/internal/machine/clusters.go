@@ -30,6 +30,8 @@ import (
 type Clusters struct {
 	env    *Env
 	signal chan struct{}
+	// tables has a serviceTable for each clusterKey.
+	tables sync.Map
 
 	mu      sync.Mutex
 	running map[string]*clusterRun
@@ -153,7 +155,7 @@ func (c *Clusters) reconcile(ctx context.Context) {
 			}
 		})
 		parts.Go(func() {
-			if err := runPods(running, settings, programs.Cluster{
+			if err := c.runPods(running, clusterKey(cfg), settings, programs.Cluster{
 				BinDir: c.env.BinDir, Dir: filepath.Join(settings.Dir, "pods"), Proxy: proxies[key],
 			}); err != nil {
 				log.Printf("pods: %s", err)
@@ -178,7 +180,7 @@ func (c *Clusters) proxy(server hardware.Server) string {
 }
 
 // runPods plays the pods that kwok does not.
-func runPods(ctx context.Context, cluster kwok.Cluster, nodes programs.Cluster) error {
+func (c *Clusters) runPods(ctx context.Context, id string, cluster kwok.Cluster, nodes programs.Cluster) error {
 	certificate, err := controlplane.AdminCertificate(cluster.CA, "pods")
 	if err != nil {
 		return err
@@ -207,6 +209,7 @@ func runPods(ctx context.Context, cluster kwok.Cluster, nodes programs.Cluster) 
 
 	parts.Go(func() { cloud.Run(ctx, access, client, pods) })
 	parts.Go(func() { programs.Run(ctx, client, pods, nodes) })
+	parts.Go(func() { c.watchServices(ctx, client, id) })
 	parts.Wait()
 	informed.Shutdown()
 

@@ -115,11 +115,19 @@ func (m *Machine) Start() error {
 func (m *Machine) Listening(port int) bool {
 	boot := m.Boot()
 
+	if isNodePort(port) {
+		return boot != nil && boot.servesNodePort(port)
+	}
+
 	return boot != nil && boot.listening(port)
 }
 
 // Dial implements fabric.Host.
 func (m *Machine) Dial(ctx context.Context, port int) (net.Conn, error) {
+	if isNodePort(port) {
+		return dialPod(), nil
+	}
+
 	return (&net.Dialer{}).DialContext(ctx, "tcp", fabric.JoinPort(m.env.Fabric.Wire(m.Hardware().ID), port))
 }
 
