@@ -177,6 +177,11 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             log_warning(news.urn, other)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
+        # Earlier releases of Oxide recorded None, with or without the Gateway API.
+        has_gateways = news.gateway_api and olds.gateway_api != ""
+        if has_gateways and olds.cilium_version not in ("", news.cilium_version):
+            text = "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s"
+            log_warning(news.urn, f"{text} (docs/upgrades.md#what-can-still-fail)")
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
         # `read` gets `allows_current` from the stored outputs, which only an update changes.
         is_toggled = olds.allows_current != news.allows_current

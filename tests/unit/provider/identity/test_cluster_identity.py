@@ -181,6 +181,28 @@ def test_the_preview_warns_of_end_of_life_and_untested_versions_can_be_allowed(
     assert checked.failures == []
 
 
+@pytest.mark.parametrize(
+    ("old_source", "new_source", "version", "warns"),
+    [
+        ("crds", "crds", "1.19.5", True),
+        (None, "crds", "1.19.5", True),
+        ("crds", "crds", "1.19.4", False),
+        ("", "crds", "1.19.5", False),
+        (None, "", "1.19.5", False),
+    ],
+)
+def test_a_cilium_upgrade_warns_only_clusters_with_the_gateway_api(
+    monkeypatch, old_source, new_source, version, warns
+):
+    warnings = []
+    monkeypatch.setattr(cluster_identity, "log_warning", lambda _urn, text: warnings.append(text))
+    olds = {**_recorded(), "gateway_api": old_source, "cilium_version": "1.19.4"}
+
+    provider.diff("demo", olds, {**olds, "gateway_api": new_source, "cilium_version": version})
+
+    assert any("Gateways can be down" in text for text in warnings) == warns
+
+
 def test_a_missing_talosctl_fails_the_preview_of_a_new_cluster_only(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
