@@ -73,6 +73,8 @@ class FakeKubernetesApi(KubernetesApi):
                 return 200, {"items": self._pods(name)}
             case "GET", ["apis", "coordination.k8s.io", "v1", "namespaces", _, "leases"]:
                 return 200, {"items": _leases(world, query.get("fieldSelector", ""))}
+            case "GET", ["api", "v1", "services"]:
+                return 200, {"items": []}
             case "GET", ["apis", "storage.k8s.io", "v1", "volumeattachments"]:
                 return 200, {"items": []}
             case "GET", ["apis", "apps", "v1", "namespaces", _, "deployments"]:

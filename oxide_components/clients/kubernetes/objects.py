@@ -88,6 +88,11 @@ class KubeNode:
         return self.has_cordon_annotation or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
 
     @property
+    def is_balancer_target(self) -> bool:
+        """Whether the cloud controller may add the node to the load balancers of Services."""
+        return NOT_A_LOAD_BALANCER_TARGET not in self.labels
+
+    @property
     def is_cordoned_by_oxide(self) -> bool:
         """Whether the node is currently cordoned by Oxide."""
         return self.has_cordon_annotation and self.is_cordoned

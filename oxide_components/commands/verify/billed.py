@@ -12,7 +12,7 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH, network_id
-from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.process.progress import WaitTimeoutError, wait_until
 from oxide_components.errors import listed
 from oxide_components.provider.teardown.verify_objects import NAME, balancer_name
@@ -40,7 +40,7 @@ class Balancer:
         self._name = balancer_name(cluster.name, network_id(cluster))
         self._obstacle = _obstacle(list(servers.nodes.values()))
         if servers.running and not self._obstacle:
-            named = {"load-balancer.hetzner.cloud/name": self._name}
+            named = {BALANCER_NAME: self._name}
             spec = {**SERVICE_SPEC, "type": "LoadBalancer"}
             self._namespace.create("services", _SERVICE, spec, annotations=named)
 
@@ -83,7 +83,7 @@ class Balancer:
 def _obstacle(nodes: Sequence[KubeNode]) -> str:
     if not any(node.provider_id.startswith("hcloud://") for node in nodes):
         return "addons.cloudController is not enabled"
-    if all(NOT_A_LOAD_BALANCER_TARGET in node.labels for node in nodes):
+    if not any(node.is_balancer_target for node in nodes):
         return "all nodes are excluded from load balancers"
     return ""
 

@@ -44,6 +44,9 @@ The label that Hetzner's cloud controller puts on the load balancers that it cre
 The controller's source calls it `LabelServiceUID`.
 """
 
+BALANCER_NAME: Final = "load-balancer.hetzner.cloud/name"
+"""The Service annotation by which the controller finds a load balancer if none has its UID."""
+
 ZONES: Final[dict[str, str]] = {
     "nbg1": "eu-central",
     "fsn1": "eu-central",

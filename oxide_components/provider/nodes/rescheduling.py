@@ -151,6 +151,10 @@ class Placement:
     def stays(self, pod: Pod) -> bool:
         return qualified_name(pod) in self.staying
 
+    def has_no_other_node(self, pod: Pod) -> bool:
+        stranded = [verdict.pod for verdict in self.verdicts if verdict.answer is not Answer.YES]
+        return self.stays(pod) or qualified_name(pod) in stranded
+
     def not_now_reason(self) -> str | None:
         """
         Return an error message if some pods fit only on nodes that are currently unavailable,

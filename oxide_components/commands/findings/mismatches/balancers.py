@@ -10,12 +10,11 @@ from oxide_components.clients.hetzner.api import LOAD_BALANCER
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.commands.survey.inventory import Manifest, recorded_ids, recorded_objects
-from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.common.facts.hetzner_limits import BALANCER_NAME, SERVICE_LABEL
 from oxide_components.provider.teardown.verify_objects import is_test_balancer
 
 from .comparison import Comparison
 
-_NAME: Final = "load-balancer.hetzner.cloud/name"
 _PAGE: Final = "docs/restore.md#a-load-balancer-has-lost-its-service"
 
 
@@ -27,7 +26,7 @@ def balancer_findings(comparison: Comparison) -> Iterator[Finding]:
         ports = ", ".join(map(str, sorted(_ports(balancer)))) or "none"
         problem = f"its {service} is gone, but it has the IP address {_address(balancer)} (ports: {ports}) and is billed"
         steps = [
-            f"to keep the address, create the Service with the annotation `{_NAME}: {balancer.name}`",
+            f"to keep the address, create the Service with the annotation `{BALANCER_NAME}: {balancer.name}`",
             *_exchanges(comparison, balancer),
             f"If you do not need the address, see {_PAGE}",
         ]
@@ -60,7 +59,7 @@ def _exchanges(comparison: Comparison, balancer: BoundLoadBalancer) -> Iterator[
         current = by_uid.get(metadata["uid"])
         if not _fits(service, balancer) or (current and current.created < balancer.created):
             continue
-        annotation = shlex.quote(f"{_NAME}={balancer.name}")
+        annotation = shlex.quote(f"{BALANCER_NAME}={balancer.name}")
         command = (
             f"kubectl -n {metadata['namespace']} annotate service {metadata['name']} {annotation}"
         )
@@ -82,7 +81,7 @@ def _fits(service: Manifest, balancer: BoundLoadBalancer) -> bool:
 
 def _wanted_name(service: Manifest) -> str | None:
     annotations: dict[str, str] = service["metadata"].get("annotations") or {}
-    return annotations.get(_NAME)
+    return annotations.get(BALANCER_NAME)
 
 
 def _ports(balancer: BoundLoadBalancer) -> set[int]:

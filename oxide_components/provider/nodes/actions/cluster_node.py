@@ -12,6 +12,7 @@ from oxide_components.errors import listed
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Placement
+from oxide_components.provider.nodes.traffic.handover import Handover
 
 
 class ClusterNode:
@@ -30,36 +31,41 @@ class ClusterNode:
             stop_if_interrupted(f"cordoning {self.name}")
             self.api.set_unschedulable(self.name, True)
 
-    def drain(self, placement: Placement | None = None, *, comes_back: bool = False) -> bool:
+    def drain(
+        self, placement: Placement | None = None, *, comes_back: bool = False, is_down: bool = False
+    ) -> bool:
         """
         Evict the pods, except `placement.staying`, and return whether all were evicted.
 
-        The node is first excluded from the load balancers of Services, which keep a cordoned node
-        as a target. If the node `comes_back`, pods without a controller are not evicted.
+        Other nodes first take over the traffic, unless the node `is_down`. If the node
+        `comes_back`, pods without a controller are not evicted.
         """
         name = self.name
         placement = placement or Placement()
-        nodes = self.api.list_nodes()
-        if not any(node.name == name for node in nodes):
+        if self.api.node(name) is None:
             return True
-        targets = {node.name for node in nodes if NOT_A_LOAD_BALANCER_TARGET not in node.labels}
-        ready_peers = {node.name for node in nodes if node.is_ready and node.name != name}
         if placement.staying:
             reason = f"no other node accepts {listed(placement.staying)}"
             text = f"{name} is not drained completely: {reason}"
             log_warning(self.urn, f"{text}. These pods stop when the node stops")
-        elif name in targets and targets & ready_peers:
-            stop_if_interrupted(f"draining {name}")
-            self._set_exclusion_label(BY_OXIDE)
         if comes_back and placement.lone_pods:
             pods = ", ".join(placement.lone_pods)
             text = f"{pods} will be lost in the restart: no controller recreates these pods"
             log_warning(self.urn, text)
+        handover = Handover(self.api, self.cluster, name)
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
         with undo_on_failure(self.urn, name, self._include_in_services):
+            if not is_down:
+                handover.await_takeover(placement.has_no_other_node)
+            is_complete = not placement.staying
+            is_exclusion_deferred = handover.must_stay_target()
+            if is_complete and not is_exclusion_deferred:
+                self._exclude_from_services(handover)
             timeout = self.cluster.drain_timeout
             drain(self.api, name, timeout, self.urn, comes_back=comes_back, stays=placement.stays)
-        return not placement.staying
+            if is_complete and is_exclusion_deferred:
+                self._exclude_from_services(handover)
+        return is_complete
 
     def put_back(self) -> None:
         """Undo the cordon and the exclusion from load balancers, unless a user has set them."""
@@ -82,6 +88,16 @@ class ClusterNode:
     def server_id(self) -> int | None:
         server = self.project.by_node().get(self.name)
         return None if server is None else int(server.id)
+
+    def _exclude_from_services(self, handover: Handover) -> None:
+        """The load balancers of Services would keep a cordoned node as a target."""
+        targets = [node for node in self.api.list_nodes() if node.is_balancer_target]
+        is_target = any(node.name == self.name for node in targets)
+        has_ready_peer = any(node.is_ready and node.name != self.name for node in targets)
+        if is_target and has_ready_peer:
+            stop_if_interrupted(f"draining {self.name}")
+            self._set_exclusion_label(BY_OXIDE)
+            handover.await_target_removal()
 
     def _include_in_services(self) -> KubeNode | None:
         node = self.api.node(self.name)

@@ -112,7 +112,8 @@ def _cordon(node: ManagedNode) -> None:
 
 def _drain(node: ManagedNode) -> None:
     change = Change(staying=staying_nodes(node.props))
-    node.drain(placement(node.api, [node.name], change, comes_back=True), comes_back=True)
+    pod_placement = placement(node.api, [node.name], change, comes_back=True)
+    node.drain(pod_placement, comes_back=True, is_down=node.view.is_down)
 
 
 def _reboot(node: ManagedNode) -> None:

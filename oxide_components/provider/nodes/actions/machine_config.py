@@ -12,7 +12,9 @@ from oxide_components.provider.machine_config.config_diff import summary
 from oxide_components.provider.machine_config.volume_changes import for_running_node
 from oxide_components.provider.nodes import config_change, config_keys, taints
 from oxide_components.provider.nodes.journal import Do
+from oxide_components.provider.nodes.rescheduling import placement
 from oxide_components.provider.nodes.steps import config_changes, new_evicting_taints
+from oxide_components.provider.nodes.traffic.handover import Handover
 
 from .managed_node import ManagedNode
 
@@ -97,6 +99,11 @@ def evict(node: ManagedNode) -> None:
     Also evict pods that fit nowhere else: the taints would delete them regardless of PDBs.
     """
     stays = partial(taints.survives, taints=new_evicting_taints(node.view, node.wanted))
+    if not node.view.is_down and Do.DRAIN not in node.view.since(Do.CORDON):
+        pod_placement = placement(node.api, [node.name], comes_back=True)
+        # The node stays in the load balancers, because its other pods keep running.
+        handover = Handover(node.api, node.props, node.name)
+        handover.await_takeover(lambda pod: stays(pod) or pod_placement.has_no_other_node(pod))
     drain(node.api, node.name, node.props.drain_timeout, node.urn, stays=stays)
 
 

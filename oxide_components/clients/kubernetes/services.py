@@ -1,0 +1,65 @@
+"""Typed accessors for Kubernetes Services and the pods behind them."""
+
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from typing import Any, Final
+from urllib.parse import quote
+
+from .api import KubernetesApi
+from .drain import is_finished
+from .objects import qualified_name, ready_condition
+from .scheduling import Pod
+
+_LONGEST_START: Final = timedelta(minutes=15)
+"""Covers a pod that stays Pending until a rebooted node is back."""
+
+
+class Service:
+    def __init__(self, raw: Mapping[str, Any]) -> None:
+        metadata = raw["metadata"]
+        spec = raw["spec"]
+        self.name = qualified_name(raw)
+        self.namespace: str = metadata["namespace"]
+        self.uid: str = metadata["uid"]
+        self.annotations: Mapping[str, str] = metadata.get("annotations") or {}
+        self.selector: Mapping[str, str] = spec.get("selector") or {}
+        self.has_balancer = spec.get("type") == "LoadBalancer" and "loadBalancerClass" not in spec
+        self.is_local = spec.get("externalTrafficPolicy") == "Local" and bool(self.selector)
+        """Whether only nodes with its pods serve it. All nodes serve a Gateway."""
+
+    def selects(self, pod: Pod) -> bool:
+        metadata = pod["metadata"]
+        labels = metadata.get("labels") or {}
+        has_labels = bool(self.selector) and self.selector.items() <= labels.items()
+        return has_labels and metadata["namespace"] == self.namespace
+
+    def pods(self, api: KubernetesApi) -> list[Pod]:
+        """Unlike the EndpointSlices, this includes the pods that have no IP address yet."""
+        selector = quote(",".join(f"{key}={value}" for key, value in self.selector.items()))
+        pods = api.items(f"/api/v1/namespaces/{self.namespace}/pods?labelSelector={selector}")
+        return [pod for pod in pods if not is_finished(pod)]
+
+
+def list_services(api: KubernetesApi) -> list[Service]:
+    return [Service(service) for service in api.items("/api/v1/services")]
+
+
+def node_of(pod: Pod) -> str:
+    """Return the name of the pod's node, or "" if it is not scheduled."""
+    return str(pod["spec"].get("nodeName", ""))
+
+
+def is_terminating(pod: Pod) -> bool:
+    return "deletionTimestamp" in pod["metadata"]
+
+
+def is_serving(pod: Pod) -> bool:
+    return ready_condition(pod).get("status") == "True" and not is_terminating(pod)
+
+
+def is_starting(pod: Pod, now: datetime) -> bool:
+    """Return whether the pod is not Ready, and has not been so for long."""
+    if is_serving(pod) or is_terminating(pod):
+        return False
+    since = ready_condition(pod).get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
+    return now - datetime.fromisoformat(since) < _LONGEST_START
