@@ -7,6 +7,7 @@ from oxide_components.errors import OxideError
 
 from .cluster import Cluster
 from .settings import NAME
+from .site import measured
 from .stock import Stock
 from .type_changes import change_types
 from .workspace import YES
@@ -17,6 +18,7 @@ _NEW_VERSIONS = (f"Talos ({DEFAULT_TALOS_VERSION})", f" v{DEFAULT_KUBERNETES_VER
 def run_steps(cluster: Cluster, stock: Stock) -> None:
     settings = _choose_servers(cluster, stock)
     _create(cluster, settings)
+    _scale_up(cluster)
     _upgrade(cluster, settings)
     _replace(cluster)
     _restore(cluster)
@@ -53,27 +55,31 @@ def _create(cluster: Cluster, settings: Mapping[str, str]) -> None:
         cluster.await_pods()
 
 
+def _scale_up(cluster: Cluster) -> None:
+    """If this fills the quota, the upgrade warns, and its image is built when a worker is lost."""
+    with cluster.recorder.step("add a worker"):
+        cluster.up({"workers": "2"})
+        cluster.check(5)
+    cluster.diagnose("scale-up")
+
+
 def _upgrade(cluster: Cluster, settings: Mapping[str, str]) -> None:
     with cluster.recorder.step("label all nodes"):
         # Keep the user's patches, such as a registry mirror.
         index = sum(key.startswith("talos.patches.all[") for key in settings)
         cluster.up({f"talos.patches.all[{index}]": "machine: {nodeLabels: {acceptance: labelled}}"})
-        cluster.check(4, "acceptance=labelled")
+        cluster.check(5, "acceptance=labelled")
     cluster.diagnose("labelling")
     new = {"talosVersion": DEFAULT_TALOS_VERSION, "kubernetesVersion": DEFAULT_KUBERNETES_VERSION}
     changes = ", ".join(f"{key} {settings[key]} -> {new[key]}" for key in new)
-    with cluster.recorder.step(f"upgrade {changes}"):
+    with cluster.recorder.step(f"upgrade {changes}"), measured(cluster, "upgrade"):
         cluster.up(new)
-        cluster.check(4, *_NEW_VERSIONS)
+        cluster.check(5, *_NEW_VERSIONS)
     cluster.verify("upgrade")
 
 
 def _replace(cluster: Cluster) -> None:
     servers = cluster.cloud.servers
-    with cluster.recorder.step("add a worker"):
-        cluster.up({"workers": "2"})
-        cluster.check(5, *_NEW_VERSIONS)
-    cluster.diagnose("scale-up")
     with cluster.recorder.step("lose a worker and get it back"):
         servers.get_by_name(f"{NAME}-worker-1").delete().wait_until_finished()
         cluster.up({})
@@ -122,7 +128,8 @@ def _restore(cluster: Cluster) -> None:
 
 def _scale_down(cluster: Cluster) -> None:
     with cluster.recorder.step("scale down to 1 control plane and 1 worker"):
-        cluster.up({"controlPlanes": "1", "workers": "1"})
+        with measured(cluster, "scale-down"):
+            cluster.up({"controlPlanes": "1", "workers": "1"})
         cluster.check(2)
         names = sorted(server.name for server in cluster.cloud.servers.get_all())
         if names != [f"{NAME}-cp-1", f"{NAME}-worker-1"]:

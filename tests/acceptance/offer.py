@@ -142,7 +142,7 @@ class Offer:
             f"Quota: {_NODES} servers, up to {cores} cores, {2 * _NODES} primary IPs, "
             "2 load balancers, 2 snapshots and a volume of 10 GB.\n"
             "Network: this computer must stay awake, keep its IP address, and reach the TCP ports "
-            "22, 80, 6443 and 50000.\n"
+            "22, 80, 6443, 8080 and 50000.\n"
             f"Time: two to three hours. After {TIME_LIMIT_HOURS} hours, the run stops and destroys "
             "the cluster.\n"
             f"Price: about {self.estimate(first):.2f} {currency} with {first.worker_type}, and at "
@@ -158,6 +158,8 @@ class Offer:
         # The worker whose type changes, a trial for each change, and two attempts at two images.
         other_hours = hours + changes + 4
         verifications = 4 + changes
+        # The test site gets a load balancer for the upgrade, and another for the scale-down.
+        site_hours = hours + 1
         api_balancer = self.options.settings.get("api.loadBalancerType", "lb11").lower()
         balancers = {
             balancer["name"]: balancer["prices"]
@@ -169,7 +171,7 @@ class Offer:
             node_hours * node_price
             + other_hours * other_price
             + hours * self._hourly(balancers.get(api_balancer, ()))
-            + verifications * self._hourly(balancers["lb11"])
+            + (verifications + site_hours) * self._hourly(balancers["lb11"])
             + storage
         )
 

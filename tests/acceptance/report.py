@@ -7,6 +7,7 @@ from textwrap import indent
 from typing import Any, NamedTuple
 
 from oxide_components.plugin import VERSION
+from tests.support.site_requests import Requests
 
 OPEN_QUESTIONS = (
     "Does a rebuild need its server type to be in stock?",
@@ -64,6 +65,7 @@ class Report:
     stages: list[Stage] = field(default_factory=list)
     failures: list[Failure] = field(default_factory=list)
     type_changes: list[TypeChange] = field(default_factory=list)
+    requests: dict[str, Requests] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     update_warnings: list[str] = field(default_factory=list)
     versions: dict[str, str] = field(default_factory=dict)
@@ -88,6 +90,7 @@ class Report:
         sections = {
             "Steps": _table(("Step", "Time", "Result"), self.steps),
             "`oxide verify --billed`": self._checks(),
+            "Requests through a load balancer": self._requests(),
             "Does a node boot after a type change?": self._answers(),
             "Targets of the API load balancer": self._targets(),
             "Versions": _table(("Tool", "Version"), self.versions.items()),
@@ -117,6 +120,18 @@ class Report:
             if failure.nodes:
                 yield "The nodes after this error:"
                 yield indent(failure.nodes, "    ")
+
+    def _requests(self) -> Iterator[str]:
+        rows = [
+            (step, f"{requests.failed} of {requests.sent}", f"{requests.longest_gap:.1f} s")
+            for step, requests in self.requests.items()
+        ]
+        yield from _table(("During", "Failed requests", "Longest gap"), rows)
+        if rows:
+            yield (
+                "\nThe site has two replicas, a PDB and `externalTrafficPolicy: Local`. Each request "
+                "opens a connection from the computer of the run, whose own outages also count."
+            )
 
     def _answers(self) -> Iterator[str]:
         rows = [(change.old_type, change.new_type, change.answer) for change in self.type_changes]

@@ -1,8 +1,12 @@
 """The report of `make acceptance` for results that the lab cannot produce."""
 
+from types import SimpleNamespace
 from typing import Any
 
 from tests.acceptance.report import Report, Stage, TypeChange
+from tests.acceptance.site import measured
+from tests.acceptance.workspace import CommandError
+from tests.support.site_requests import Requests
 
 
 def _stage(server_type: str, uuid: str, firmware: str | None, **changes: Any) -> Stage:
@@ -48,3 +52,26 @@ def test_a_failed_check_or_an_unhealthy_target_fails_the_run() -> None:
         "api", "nbg1", stages=[_stage("cx33", "a", "", target="unhealthy")]
     ).has_passed
     assert Report("api", "nbg1", stages=[_stage("cx33", "a", "")]).has_passed
+
+
+def test_failed_requests_are_reported_and_do_not_fail_the_run() -> None:
+    report = Report("api", requests={"upgrade": Requests(sent=900, failed=40, gaps=[1.0, 7.5])})
+
+    assert "| upgrade | 40 of 900 | 7.5 s |" in report.text("passed")
+    assert report.has_passed
+
+
+def test_a_site_that_does_not_start_is_deleted_before_the_step_runs() -> None:
+    events = []
+
+    def run(_kubectl, verb, *_arguments, **_options):
+        events.append(verb)
+        if verb == "rollout":
+            raise CommandError("$ kubectl rollout status\nerror: timed out\n")
+
+    cluster = SimpleNamespace(run=run, recorder=SimpleNamespace(note=events.append))
+    with measured(cluster, "upgrade"):
+        events.append("step")
+
+    note = "No requests were measured in the upgrade: error: timed out"
+    assert events[:5] == ["apply", "rollout", note, "delete", "step"]

@@ -177,6 +177,8 @@ def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
     assert re.search(rf"\| {WORKER} \| cpx22 -> cpx32 \| kept: \w{{12}} \| ", report)
     for step in ("restore an etcd snapshot", "scale down"):
         assert re.search(rf"\| {step}.* \| done \|", report)
+    for step in ("upgrade", "scale-down"):
+        assert re.search(rf"\| {step} \| 0 of \d\d+ \| 0.0 s \|", report)
     assert f"| mtu |{' passed |' * 6}" in report
     assert f"| egress |{' skipped |' * 6}" in report
     assert report.count(f"{NAME}-cp-3 healthy") == 3
@@ -228,7 +230,7 @@ def test_after_ctrl_c_everything_is_destroyed(cloud, environment, server) -> Non
     summary = run.output(1).splitlines()[-1]
 
     assert re.fullmatch("FAILED after .*; nothing is left", summary)
-    assert run.report.read_text().count("Open: the run ended before this.") == 3
+    assert run.report.read_text().count("Open: the run ended before this.") == 4
 
 
 @pytest.fixture
