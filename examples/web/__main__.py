@@ -119,7 +119,13 @@ gateway = kubernetes.apiextensions.CustomResource(
         "gatewayClassName": "cilium",
         # Cilium copies these annotations to the Gateway's Service.
         "infrastructure": {
-            "annotations": {"load-balancer.hetzner.cloud/public-net-ipv4": address.id}
+            "annotations": {
+                "load-balancer.hetzner.cloud/public-net-ipv4": address.id,
+                # Notice a crashed node in about 10 seconds instead of 45.
+                "load-balancer.hetzner.cloud/health-check-interval": "3s",
+                "load-balancer.hetzner.cloud/health-check-timeout": "3s",
+                "load-balancer.hetzner.cloud/health-check-retries": "3",
+            }
         },
         "listeners": [
             {"name": "http", "protocol": "HTTP", "port": 80},
