@@ -19,6 +19,7 @@ from hcloud.locations import Location
 
 from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers.addons import (
     ADDON_SETTINGS,
     deploy_web,
@@ -28,6 +29,13 @@ from tests.lab.helpers.addons import (
 )
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.sites import (
+    QUICK_CHECKS,
+    WARNING,
+    delete_sites,
+    deploy_sites,
+    no_failed_request,
+)
 from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support import ROOT, recipes
 from tests.support.soak import only_in_soak
@@ -38,7 +46,7 @@ def new_cluster(new_stack: Callable[..., Stack]) -> Callable[..., Stack]:
     """Creates clusters with add-ons."""
 
     def new(name: str, *names: str) -> Stack:
-        stack = new_stack(name, controlPlanes="1", workers="1")
+        stack = new_stack(name, controlPlanes="1", workers="1", talosVersion="v1.14.6")
         enable_addons(stack, *names)
         stack.up()
         return stack
@@ -127,6 +135,27 @@ def test_nodes_that_registered_without_a_cloud_controller_are_initialised_later(
     assert stack.nodes()["addons-worker-2"]["spec"]["providerID"].startswith("hcloud://")
     assert len(stack.consistent_nodes()) == 3
     assert stack.ok("preview").changes == {}
+
+
+def test_a_talos_upgrade_and_oxide_replace_fail_no_request(stack: Stack) -> None:
+    worker = "addons-worker-1"
+    deploy_sites(stack, worker, QUICK_CHECKS)
+    stack.set("talosVersion", DEFAULT_TALOS_VERSION)
+
+    with no_failed_request(stack):
+        update = stack.up()
+        before = stack.nodes()[worker]
+        replacement = stack.oxide("replace", worker, "--yes")
+
+    assert WARNING not in update.text
+    assert DEFAULT_TALOS_VERSION in before["status"]["nodeInfo"]["osImage"]
+    assert replacement.returncode == 0, replacement.stderr
+    assert worker in stack.consistent_nodes()
+    after = stack.nodes()[worker]
+    assert after["spec"]["providerID"] == before["spec"]["providerID"]
+    assert after["status"]["nodeInfo"]["machineID"] != before["status"]["nodeInfo"]["machineID"]
+    assert stack.planned() == {}
+    delete_sites(stack)
 
 
 @only_in_soak
