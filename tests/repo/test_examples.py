@@ -76,7 +76,10 @@ def test_the_web_examples_gateway_and_dns_record_share_a_protected_ip() -> None:
     controller = stack.named("cluster-cloud-controller").inputs["values"]["env"]
 
     assert gateway.inputs["spec"]["infrastructure"]["annotations"] == {
-        "load-balancer.hetzner.cloud/public-net-ipv4": address.id
+        "load-balancer.hetzner.cloud/public-net-ipv4": address.id,
+        "load-balancer.hetzner.cloud/health-check-interval": "3s",
+        "load-balancer.hetzner.cloud/health-check-timeout": "3s",
+        "load-balancer.hetzner.cloud/health-check-retries": "3",
     }
     # The first version that knows the annotation.
     assert [*map(int, HCLOUD_CCM_CHART_VERSION.split("."))] >= [1, 39]

@@ -96,7 +96,8 @@ def test_the_address_of_the_web_example_outlives_its_cluster(lab: Lab, tmp_path:
 
     def address_of_gateway() -> str | None:
         (gateway,) = objects(stack, "gateways")
-        (id_,) = gateway["spec"]["infrastructure"]["annotations"].values()
+        annotations = gateway["spec"]["infrastructure"]["annotations"]
+        id_ = annotations["load-balancer.hetzner.cloud/public-net-ipv4"]
         return stack.cloud.primary_ips.get_by_id(int(id_)).ip
 
     stack.ok("up", "--yes")
