@@ -10,7 +10,9 @@ from .drain import is_finished
 from .objects import qualified_name, ready_condition
 from .scheduling import Pod
 
-_LONGEST_START: Final = timedelta(minutes=15)
+_LONGEST_START: Final = timedelta(minutes=2)
+
+_LONGEST_PENDING: Final = timedelta(minutes=15)
 """Covers a pod that stays Pending until a rebooted node is back."""
 
 
@@ -62,4 +64,5 @@ def is_starting(pod: Pod, now: datetime) -> bool:
     if is_serving(pod) or is_terminating(pod):
         return False
     since = ready_condition(pod).get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
-    return now - datetime.fromisoformat(since) < _LONGEST_START
+    limit = _LONGEST_PENDING if pod["status"].get("phase") == "Pending" else _LONGEST_START
+    return now - datetime.fromisoformat(since) < limit

@@ -65,7 +65,10 @@ def test_a_load_balancer_without_a_healthy_target_is_not_awaited(stack):
     stack.kubectl("annotate", "services", "-l=site", closed_port)
     eventually("no target is healthy", is_unhealthy)
 
-    assert "load balancer" not in _timed_update(stack)
+    text = _timed_update(stack)
+
+    assert "only healthy target" not in text
+    assert "to leave its load balancers" not in text
 
 
 def test_a_stopped_cloud_controller_causes_a_warning(stack):

@@ -2,17 +2,18 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
-from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
+from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode, qualified_name
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Placement
-from oxide_components.provider.nodes.traffic.handover import Handover
+from oxide_components.provider.nodes.traffic.handover import TrafficHandover
 
 
 class ClusterNode:
@@ -52,20 +53,20 @@ class ClusterNode:
             pods = ", ".join(placement.lone_pods)
             text = f"{pods} will be lost in the restart: no controller recreates these pods"
             log_warning(self.urn, text)
-        handover = Handover(self.api, self.cluster, name)
+        handover = TrafficHandover(self.api, self.cluster, name)
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
         with undo_on_failure(self.urn, name, self._include_in_services):
             if not is_down:
                 handover.await_takeover(placement.has_no_other_node)
-            is_complete = not placement.staying
-            is_exclusion_deferred = handover.must_stay_target()
-            if is_complete and not is_exclusion_deferred:
-                self._exclude_from_services(handover)
             timeout = self.cluster.drain_timeout
-            drain(self.api, name, timeout, self.urn, comes_back=comes_back, stays=placement.stays)
-            if is_complete and is_exclusion_deferred:
+            evict = partial(drain, self.api, name, timeout, self.urn, comes_back=comes_back)
+            if not placement.staying:
+                # The exclusion would cut these pods off, for as long as a PDB holds them here.
+                if last_pods := handover.last_local_pods():
+                    evict(stays=lambda pod: qualified_name(pod) not in last_pods)
                 self._exclude_from_services(handover)
-        return is_complete
+            evict(stays=placement.stays)
+        return not placement.staying
 
     def put_back(self) -> None:
         """Undo the cordon and the exclusion from load balancers, unless a user has set them."""
@@ -89,7 +90,7 @@ class ClusterNode:
         server = self.project.by_node().get(self.name)
         return None if server is None else int(server.id)
 
-    def _exclude_from_services(self, handover: Handover) -> None:
+    def _exclude_from_services(self, handover: TrafficHandover) -> None:
         """The load balancers of Services would keep a cordoned node as a target."""
         targets = [node for node in self.api.list_nodes() if node.is_balancer_target]
         is_target = any(node.name == self.name for node in targets)

@@ -14,7 +14,7 @@ from oxide_components.provider.nodes import config_change, config_keys, taints
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.rescheduling import placement
 from oxide_components.provider.nodes.steps import config_changes, new_evicting_taints
-from oxide_components.provider.nodes.traffic.handover import Handover
+from oxide_components.provider.nodes.traffic.handover import TrafficHandover
 
 from .managed_node import ManagedNode
 
@@ -102,7 +102,7 @@ def evict(node: ManagedNode) -> None:
     if not node.view.is_down and Do.DRAIN not in node.view.since(Do.CORDON):
         pod_placement = placement(node.api, [node.name], comes_back=True)
         # The node stays in the load balancers, because its other pods keep running.
-        handover = Handover(node.api, node.props, node.name)
+        handover = TrafficHandover(node.api, node.props, node.name)
         handover.await_takeover(lambda pod: stays(pod) or pod_placement.has_no_other_node(pod))
     drain(node.api, node.name, node.props.drain_timeout, node.urn, stays=stays)
 

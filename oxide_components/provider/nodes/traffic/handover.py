@@ -6,8 +6,8 @@ They record nothing, so the next run decides again from what it sees.
 """
 
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
@@ -21,11 +21,11 @@ from oxide_components.common.process.progress import WaitTimeoutError, log_warni
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.run_data.cluster_data import ClusterData
 
-from .pods import ServicePods, has_protected_last_pod
+from .pods import ServicePods, last_pods
 from .targets import Targets
 
 TAKEOVER_TIMEOUT: Final = 120.0
-"""Seconds for a pod to start, and then for Hetzner's default health check, which takes 45."""
+"""Seconds for a pod to start, and again for a health check. Hetzner's default one takes 45."""
 
 REMOVAL_TIMEOUT: Final = 60.0
 """Seconds for the cloud controller to remove a target."""
@@ -42,7 +42,7 @@ class _Drains(ClusterData):
     lock: threading.Lock = field(default_factory=threading.Lock)
 
 
-class Handover:
+class TrafficHandover:
     """Until `await_takeover` has found a working node with a peer, no method waits."""
 
     def __init__(self, api: KubernetesApi, cluster: DrainInputs, name: str) -> None:
@@ -55,7 +55,7 @@ class Handover:
 
     def await_takeover(self, stays: Callable[[Pod], bool]) -> None:
         """Wait until other nodes serve. `stays` selects the pods that do not move to them."""
-        with self._warning_on_failure():
+        try:
             node = self._api.node(self._name)
             if node is None or not _is_working(node) or not self._peers():
                 return
@@ -65,28 +65,34 @@ class Handover:
             movable = pods_to_move(self._api, self._name, comes_back=True, stays=stays)
             pods = ServicePods(self._api, self._name, self._services, movable)
             awaited = f"other nodes to take over from {self._name}"
+            if not self._wait(awaited, TAKEOVER_TIMEOUT, partial(self._move_pods, pods)):
+                pods.give_up()
             self._wait(awaited, TAKEOVER_TIMEOUT, partial(self._hand_over, pods))
+        except ApiUnavailableError as error:
+            self._warn(error)
         self._drains.nodes.add(self._name)
 
-    def must_stay_target(self) -> bool:
-        """Return whether a PDB will hold the drain up while only this node can serve a Service."""
+    def last_local_pods(self) -> set[str]:
+        """Name the pods whose load balancer has no serving target without this node."""
         local = [service for service in self._services if service.has_balancer and service.is_local]
         with suppress(ApiUnavailableError):
-            return any(has_protected_last_pod(self._api, self._name, service) for service in local)
-        return False
+            return {pod for service in local for pod in last_pods(self._api, self._name, service)}
+        return set()
 
     def await_target_removal(self) -> None:
         if self._targets:
-            with self._warning_on_failure():
-                awaited = f"{self._name} to leave its load balancers"
-                self._wait(awaited, REMOVAL_TIMEOUT, self._targets.still_target_reason)
+            awaited = f"{self._name} to leave its load balancers"
+            self._wait(awaited, REMOVAL_TIMEOUT, self._targets.still_target_reason)
+
+    def _move_pods(self, pods: ServicePods) -> str | None:
+        return pods.move_first_pods({peer.name for peer in self._peers()})
 
     def _hand_over(self, pods: ServicePods) -> str | None:
         with self._drains.lock:
-            peers = self._peers()
-            reason = pods.move_first_pods({peer.name for peer in peers})
+            # Check the pods again, because the drain of a peer may have begun.
+            reason = self._move_pods(pods)
             if reason is None and self._targets:
-                reason = self._targets.last_target_reason(peers)
+                reason = self._targets.last_target_reason(self._peers())
             if reason is None:
                 self._drains.nodes.add(self._name)
             return reason
@@ -101,16 +107,19 @@ class Handover:
             and not (node.is_cordoned and node.name in self._drains.nodes)
         ]
 
-    def _wait(self, awaited: str, timeout: float, reason: Callable[[], str | None]) -> None:
-        wait_until(awaited, self._cluster.urn, min(timeout, self._cluster.drain_timeout), reason)
-
-    @contextmanager
-    def _warning_on_failure(self) -> Iterator[None]:
+    def _wait(self, awaited: str, timeout: float, reason: Callable[[], str | None]) -> bool:
+        """Return False after a timeout."""
+        timeout = min(timeout, self._cluster.drain_timeout)
         try:
-            yield
-        except (WaitTimeoutError, ApiUnavailableError) as error:
-            text = f"Requests may fail while {self._name} is drained: {error}. See {_PAGE}"
-            log_warning(self._cluster.urn, text)
+            wait_until(awaited, self._cluster.urn, timeout, reason, silence=(ApiUnavailableError,))
+        except WaitTimeoutError as error:
+            self._warn(error)
+            return False
+        return True
+
+    def _warn(self, error: Exception) -> None:
+        text = f"Requests may fail while {self._name} is drained: {error}. See {_PAGE}"
+        log_warning(self._cluster.urn, text)
 
 
 def _is_working(node: KubeNode) -> bool:

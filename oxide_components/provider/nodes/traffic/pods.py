@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.objects import claims_of, qualified_name
 from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.kubernetes.services import (
     Service,
@@ -37,11 +37,16 @@ class ServicePods:
         reasons = [self._move_first_pod(service, peers) for service in self._services]
         return listed([reason for reason in reasons if reason]) or None
 
+    def give_up(self) -> None:
+        self._services = []
+
     def _move_first_pod(self, service: Service, peers: Collection[str]) -> str | None:
         pods = service.pods(self._api)
         serving = [pod for pod in pods if is_serving(pod)]
         here = [pod for pod in serving if self._is_movable(pod)]
         if not here or any(node_of(pod) in peers for pod in serving):
+            return None
+        if self._share_a_disk(pods):
             return None
         reason = f"Service {service.name} has no Ready pod on another node"
         if any(map(service.selects, self._evicted)):
@@ -50,6 +55,15 @@ class ServicePods:
             refusal = self._evict_one(here)
             return f"{reason} ({refusal.rstrip('.')})" if refusal else reason
         return reason if any(self._is_on_its_way(pod, peers) for pod in pods) else None
+
+    def _share_a_disk(self, pods: Sequence[Pod]) -> bool:
+        """Return whether all pods use a volume that only one node can mount at a time."""
+        for namespace, name in set.intersection(*map(claims_of, pods)):
+            path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
+            claim = self._api.call("GET", path)
+            if claim and not any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
+                return True
+        return False
 
     def _is_movable(self, pod: Pod) -> bool:
         # A StatefulSet's new pod has the name of the evicted one.
@@ -78,9 +92,9 @@ class ServicePods:
         return node_of(pod) != self._node and is_serving(pod)
 
 
-def has_protected_last_pod(api: KubernetesApi, node: str, service: Service) -> bool:
-    """Return whether all Ready pods of a Service are on this node, and a PDB keeps them there."""
+def last_pods(api: KubernetesApi, node: str, service: Service) -> list[str]:
+    """Name the Ready pods of a Service if all are on this node."""
     serving = [pod for pod in service.pods(api) if is_serving(pod)]
-    if {node_of(pod) for pod in serving} != {node}:
-        return False
-    return api.evict(service.namespace, serving[0]["metadata"]["name"], is_trial=True) is not None
+    if any(node_of(pod) != node for pod in serving):
+        return []
+    return [qualified_name(pod) for pod in serving]

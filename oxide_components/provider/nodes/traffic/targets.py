@@ -24,6 +24,9 @@ _NODE_SELECTOR: Final = "load-balancer.hetzner.cloud/node-selector"
 _LISTING_SECONDS: Final = 5.0
 """All drains of a run together then use at most a fifth of Hetzner's 3,600 requests per hour."""
 
+_OUTAGE_SECONDS: Final = 20.0
+"""While requests fail, a wait that has begun uses its last listing for this long."""
+
 
 @dataclass
 class _Listing(ClusterData):
@@ -50,6 +53,8 @@ class Targets:
         self._cluster = cluster
         self._node = node
         self._services = [service for service in services if service.has_balancer]
+        self._listing: Sequence[BoundLoadBalancer] = ()
+        self._listed_at = -inf
 
     def last_target_reason(self, peers: Sequence[KubeNode]) -> str | None:
         """Name the load balancers that only this node serves, although one of the `peers` could."""
@@ -99,19 +104,24 @@ class Targets:
     def _balancers(self) -> Iterator[tuple[Service, BoundLoadBalancer]]:
         if not (self._services and self._node.provider_id):
             return
-        try:
-            balancers = _Listing.of(self._cluster).current(self._cluster)
-        except OxideError as error:
-            text = f"{self._node.name} is drained without waiting for its load balancers: {error}"
-            log_warning(self._cluster.urn, text)
-            self._services = []
-            return
+        balancers = self._current_listing()
         by_uid = {balancer.labels[SERVICE_LABEL]: balancer for balancer in balancers}
         by_name = {balancer.name: balancer for balancer in balancers}
         for service in self._services:
             name = service.annotations.get(BALANCER_NAME, "")
             if balancer := by_uid.get(service.uid) or by_name.get(name):
                 yield service, balancer
+
+    def _current_listing(self) -> Sequence[BoundLoadBalancer]:
+        try:
+            self._listing = _Listing.of(self._cluster).current(self._cluster)
+            self._listed_at = time.monotonic()
+        except OxideError as error:
+            if time.monotonic() - self._listed_at > _OUTAGE_SECONDS:
+                text = f"{self._node.name} is drained without waiting for its load balancers"
+                log_warning(self._cluster.urn, f"{text}: {error}")
+                self._services = []
+        return self._listing
 
 
 def _healthy_ports(balancer: BoundLoadBalancer) -> dict[str, set[int | None]]:

@@ -69,7 +69,9 @@ def test_no_request_fails_wherever_the_replicas_run(new_site, warnings, policy, 
 def test_two_parallel_drains_do_not_rely_on_each_other(new_site):
     site = new_site("123", pods="12", policy="")
     first, second = _cordon(site, "12")
-    handover.Handover(first.api, first.cluster, first.name).await_takeover(lambda _pod: False)
+    handover.TrafficHandover(first.api, first.cluster, first.name).await_takeover(
+        lambda _pod: False
+    )
     site.clock.after(5, lambda: first.api.evict("default", "web-1"))
 
     second.drain()
@@ -139,6 +141,55 @@ def test_a_node_that_a_pdb_has_held_is_excluded_after_its_drain(new_site):
     assert NOT_A_LOAD_BALANCER_TARGET in site.node("1")["metadata"]["labels"]
 
 
+def test_other_pods_keep_running_while_a_pdb_holds_a_last_pod(new_site):
+    site = new_site(pods="1")
+    site.store.blocked["web-1"] = "the PDB needs 1 healthy pod"
+    site.add_pod("1")["metadata"]["labels"] = {"app": "other"}
+
+    with pytest.raises(DrainTimeoutError, match="the PDB needs"):
+        _drain(site)
+
+    assert site.store.evicted == []
+
+
+def test_a_slow_pod_leaves_time_for_the_health_check(new_site, warnings):
+    site = new_site()
+    site.pod_seconds = 110
+
+    _drain(site)
+
+    assert (site.failures, warnings) == ([], [])
+
+
+def test_a_short_outage_of_both_apis_does_not_end_the_wait(new_site, warnings):
+    def failing(function, error, start):
+        def call(*arguments):
+            if start <= site.clock.now < start + 10:
+                raise error
+            return function(*arguments)
+
+        return call
+
+    site = new_site()
+    site.store.before_request = failing(site.store.before_request, TimeoutError("timed out"), 5)
+    site.all = failing(site.all, HetznerError("unavailable"), 40)
+
+    _drain(site)
+
+    assert (site.failures, warnings) == ([], [])
+
+
+@pytest.mark.parametrize(("mode", "waits"), [("ReadWriteOnce", False), ("ReadWriteMany", True)])
+def test_replicas_that_share_a_disk_move_together(new_site, mode, waits):
+    site = new_site(policy="")
+    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": {"accessModes": [mode]}}
+    site.store.add("/api/v1/namespaces/default/persistentvolumeclaims", claim)
+    for pod in site.store.named(PODS).values():
+        pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+
+    assert (_drain(site) > DRAIN_SECONDS) == waits
+
+
 def test_a_single_node_does_not_wait(new_site):
     site = new_site(nodes="1")
 
@@ -152,7 +203,7 @@ def test_a_single_replica_does_not_wait(new_site):
 
 def test_a_replica_that_has_long_been_broken_is_not_awaited(new_site):
     site = new_site(pods="1")
-    site.add_pod("2", is_ready=False, age=3600)
+    site.add_pod("2", is_ready=False, age=180)
 
     assert _drain(site) == DRAIN_SECONDS
 
@@ -195,15 +246,16 @@ def test_a_node_that_cannot_become_a_target_is_not_awaited(new_site, obstacle):
     assert _drain(site) == DRAIN_SECONDS
 
 
-@pytest.mark.parametrize(("drain_timeout", "limit"), [(600, 120), (30, 30)])
-def test_a_pending_replacement_only_delays_the_drain(new_site, warnings, drain_timeout, limit):
+@pytest.mark.parametrize(("drain_timeout", "limit"), [(600, 240), (30, 60)])
+def test_a_pod_that_never_starts_only_delays_the_drain(new_site, warnings, drain_timeout, limit):
     site = new_site()
     site.pod_seconds = inf
 
     assert limit <= _drain(site, drain_timeout=drain_timeout) < limit + 5
     assert site.store.evicted == ["web-1", "web-2"]
-    (warning,) = warnings
-    assert "Service default/web has no Ready pod on another node" in warning
+    pod_warning, target_warning = warnings
+    assert "Service default/web has no Ready pod on another node" in pod_warning
+    assert "it is the only healthy target" in target_warning
 
 
 def test_a_broken_cloud_controller_only_delays_the_drain(new_site, warnings):
