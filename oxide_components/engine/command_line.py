@@ -21,7 +21,13 @@ _OPERATIONS: Final[dict[str, Operation]] = {
     "refresh": "refresh",
 }
 
-_LONG_NAMES: Final = {"r": "refresh", "s": "stack", "t": "target", "x": "exclude"}
+_LONG_NAMES: Final = {
+    "f": "skip-preview",
+    "r": "refresh",
+    "s": "stack",
+    "t": "target",
+    "x": "exclude",
+}
 
 _WITH_VALUE: Final = {
     *("stack", "target", "exclude", "replace", "target-replace", "plan", "save-plan"),
@@ -39,7 +45,9 @@ class EngineCommand:
     targets: Sequence[str] = ()
     excludes: Sequence[str] = ()
     replacements: Sequence[str] = ()
-    refreshes: bool = False
+    refreshes: bool | None = None
+    """None if the command leaves that to `options.refresh` in Pulumi.yaml."""
+    skips_preview: bool = False
     runs_program: bool = False
     """Whether a destroy takes the resources' options from the program instead of the state."""
     excludes_protected: bool = False
@@ -74,7 +82,8 @@ def parse_command(words: Sequence[str]) -> EngineCommand:
         targets=arguments.values("target"),
         excludes=arguments.values("exclude"),
         replacements=arguments.values("replace") + arguments.values("target-replace"),
-        refreshes=arguments.is_on("refresh"),
+        refreshes=arguments.is_on("refresh") if arguments.values("refresh") else None,
+        skips_preview=arguments.is_on("skip-preview"),
         runs_program=arguments.is_on("run-program")
         or _is_true(os.getenv("PULUMI_RUN_PROGRAM", "")),
         excludes_protected=arguments.is_on("exclude-protected"),

@@ -35,9 +35,15 @@ def deletion_scope(command: EngineCommand, resources: Sequence[StateResource]) -
         if matches_urn(command.excludes, resource["urn"])
         or (command.excludes_protected and resource.get("protect"))
     }
-    # With an excluded resource, Pulumi also keeps some children of the components that it needs.
-    is_certain = not (command.excludes or command.excludes_protected)
-    return DeletionScope(everything - with_dependencies(excluded, resources), is_certain)
+    kept = with_dependencies(excluded, resources)
+    components = {resource["urn"] for resource in resources if resource.get("custom") is False}
+    # If a kept resource depends on a component, Pulumi also keeps some children of that component.
+    is_certain = all(
+        components.isdisjoint(_dependencies({**resource, "parent": None}))
+        for resource in resources
+        if resource["urn"] in kept
+    )
+    return DeletionScope(everything - kept, is_certain)
 
 
 def with_dependencies(urns: Iterable[str], resources: Sequence[StateResource]) -> set[str]:

@@ -80,7 +80,7 @@ def suggested_fix(error: Exception) -> str:
 
 def access_fix(error: Exception) -> str | None:
     """Return the fix for a rejected token or certificate, with which every run would fail."""
-    if getattr(error, "code", None) in ("unauthorized", "token_readonly"):
+    if getattr(error, "code", None) in ("unauthorized", "forbidden", "token_readonly"):
         return (
             "check hcloud:token, HCLOUD_TOKEN or the token of your hcloud provider: Oxide needs a "
             "valid Read & Write token"

@@ -6,6 +6,7 @@ from typing import Any, Final
 from oxide_components.errors import OxideError
 
 from . import go_yaml
+from .paths import value_at
 
 _NAMES: Final = ("Pulumi.json", "Pulumi.yaml", "Pulumi.yml")
 """In the order in which Pulumi tries them."""
@@ -27,6 +28,11 @@ def read_project(file: Path) -> dict[str, Any]:
     if not isinstance(project, dict) or not isinstance(project.get("name"), str | int):
         raise OxideError(f"{file} does not name the project; add a line such as `name: prod`")
     return project
+
+
+def always_refreshes(directory: Path) -> bool:
+    file = find_project_file(directory)
+    return file is not None and value_at(read_project(file), "options.refresh") == "always"
 
 
 def oxide_entry(project: dict[str, Any]) -> dict[str, Any] | None:

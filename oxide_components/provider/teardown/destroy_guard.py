@@ -42,6 +42,11 @@ The kinds of Hetzner objects that the stack creates besides servers and the netw
 identified by their labels.
 """
 
+_NEW_TOKEN: Final = (
+    "If you have changed the token, add --run-program to the destroy, which otherwise uses the "
+    "token in the state"
+)
+
 
 @record
 class DestroyGuardProps(ClusterNetwork, HistoryProps):
@@ -140,9 +145,14 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         and not project.owns(balancer)
         and not props.is_of_service(balancer, others)
     ]
-    reasons = props.in_the_way(
-        [resource for resource in foreign if not stack.will_leave(*resource)]
-    )
+    foreign = [resource for resource in foreign if not stack.will_leave(*resource)]
+    neighbors = _destroyed_neighbors(props, stack)
+    foreign = [
+        resource
+        for resource in foreign
+        if not any(_is_cleaned_up(resource, neighbor, servers) for neighbor in neighbors)
+    ]
+    reasons = props.in_the_way(foreign)
     # Include servers in no network: they are being created, or their creation failed.
     nodes += [
         server
@@ -177,6 +187,31 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         if not (server.id in to_delete or stack.will_leave("server", server))
     ]
     return reasons + used_by_others(resources, staying)
+
+
+def _destroyed_neighbors(props: DestroyGuardProps, stack: StackObjects) -> list[ClusterNetwork]:
+    """Return the other clusters in the network that the run also destroys."""
+    return [
+        replace(props, cluster_name=inputs["cluster_name"], subnets=inputs["subnets"])
+        for inputs in stack.cleanups
+        if inputs["network_id"] == props.network_id
+        and inputs["cluster_name"] != props.cluster_name
+        # The exported state has a secret only as ciphertext.
+        and isinstance(inputs["subnets"], list)
+    ]
+
+
+def _is_cleaned_up(
+    resource: HetznerObject, cluster: ClusterNetwork, servers: Sequence[BoundServer]
+) -> bool:
+    """Return whether a cluster's `CloudCleanup` takes the object out of the network."""
+    kind, hetzner_object = resource
+    others = {
+        server.id for server in servers if not belongs(server.labels, cluster.cluster_name, None)
+    }
+    if kind == "load balancer":
+        return cluster.is_of_service(hetzner_object, others)
+    return hetzner_object.id not in others and naming.NODE_GROUP_LABEL in hetzner_object.labels
 
 
 def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:
@@ -222,14 +257,15 @@ def destroy_refusal(
     except OxideError as error:
         return (
             f"Nothing was deleted, because a request failed: {error}. Check the connection and "
-            f"the token ({props.run.account.token_setting}), then run the same command again"
+            f"the token ({props.run.account.token_setting}), then run the same command again. "
+            f"{_NEW_TOKEN}"
         )
     if is_cluster_missing:
         return (
             f"Hetzner lists no resources of the cluster {props.cluster_name}, so the token may "
             "belong to a different project. Nothing was deleted. Check "
-            f"{props.run.account.token_setting}. If the whole cluster was deleted by hand, "
-            f"run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
+            f"{props.run.account.token_setting}. {_NEW_TOKEN}. If the whole cluster was deleted by "
+            f"hand, run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
             "command again"
         )
     if not reasons:

@@ -8,7 +8,9 @@ resources are deleted, or dropped from the state if they have `deleted_with`. Th
 
 import json
 import shlex
+from pathlib import Path
 
+from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.command_line import EngineCommand, engine_command
@@ -34,9 +36,13 @@ def check_destroy(provider_urn: str, run: Run) -> None:
         return
     refusal = _protection_refusal(command, state, guard, run)
     if not refusal and (props := _readable_props(guard, run)):
-        refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=command.refreshes)
+        refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=_refreshes(command))
     if refusal:
         raise OxideError(with_state_advice(refusal, state, guard["urn"]))
+
+
+def _refreshes(command: EngineCommand) -> bool:
+    return always_refreshes(Path.cwd()) if command.refreshes is None else command.refreshes
 
 
 def _deleted_guard(state: StackState, provider_urn: str) -> StateResource | None:
@@ -54,11 +60,19 @@ def _protection_refusal(
 ) -> str | None:
     if command.ignores_protection:
         return None
+    # The program may have removed a protection that the state has. If not, the preview fails.
+    is_left_to_preview = command.runs_program and not command.skips_preview
+    if is_left_to_preview and _refreshes(command):
+        # A refresh also takes `run.is_protected` from the state.
+        return None
     if run.is_protected and (guard.get("protect") or command.runs_program):
         return (
             "Nothing was deleted, because the cluster has deletion protection. To disable it, set "
-            "deletionProtection to false and run `pulumi up`"
+            "deletionProtection to false and run `pulumi up`. If the cluster is down, see "
+            "docs/operations.md#destroying-a-broken-cluster"
         )
+    if is_left_to_preview:
+        return None
     protected = [
         resource["urn"]
         for resource in state.resources

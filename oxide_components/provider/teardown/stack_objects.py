@@ -7,7 +7,7 @@ It can still list resources that the run has deleted, for example with PULUMI_SK
 
 import json
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -44,6 +44,8 @@ class StackObjects:
     """The servers and load balancers that a run deletes or detaches."""
 
     ids: frozenset[tuple[Kind, str]] = frozenset()
+    cleanups: Sequence[Mapping[str, Any]] = ()
+    """The inputs of each `CloudCleanup` that the run deletes."""
 
     def will_leave(self, kind: Kind, hetzner_object: Any) -> bool:
         # Hetzner still lists a server for some seconds after Pulumi has deleted it.
@@ -80,7 +82,12 @@ def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackOb
             kind, output = _ID_OUTPUTS[resource["type"]]
             outputs = {**resource.get("outputs", {}), "id": resource.get("id")}
             ids.add((kind, str(outputs.get(output))))
-    return StackObjects(frozenset(ids))
+    cleanups = [
+        resource["inputs"]
+        for resource in state.resources
+        if resource["type"] == "oxide:index:CloudCleanup" and state.scope.deletes(resource)
+    ]
+    return StackObjects(frozenset(ids), cleanups)
 
 
 def destroys_cluster(urn: str | None, cluster: str) -> bool:

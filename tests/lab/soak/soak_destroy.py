@@ -13,6 +13,14 @@ import pulumi_hcloud as hcloud
 hcloud.Server("bastion", name="bastion", server_type="cx23", image="debian-13", location="nbg1")
 """
 
+_PROTECTED_VOLUME = """
+import pulumi_hcloud as hcloud
+import pulumi_kubernetes as kubernetes
+
+kubernetes.core.v1.Namespace("shop", opts=cluster.kubernetes_options)
+hcloud.Volume("data", size=10, location="nbg1", opts=pulumi.ResourceOptions(protect=True))
+"""
+
 _CLUSTER = "destroy --target **oxide:index:Cluster::cluster --target-dependents"
 
 
@@ -93,4 +101,37 @@ def test_a_cluster_is_destroyed_part_by_part(new_stack: Callable[..., Stack]) ->
     wait_for_actions(balancer.remove_target(balancer.targets[0]))
     wait_for_actions(balancer.delete_service(balancer.services[0]))
     stack.destroy()
+    assert (stack.cloud_objects(), stack.resources()) == ({}, [])
+
+
+def test_a_destroy_with_the_program_follows_its_protection_and_token(new_stack) -> None:
+    stack = new_stack("obeyed", controlPlanes=1, workers=0, deletionProtection=True)
+    program = stack.project / "__main__.py"
+    program.write_text(program.read_text() + _PROTECTED_VOLUME)
+    stack.up()
+    count = len(stack.resources())
+
+    def refusal(*options: str) -> str:
+        run = stack.run("destroy", "--yes", *options)
+        assert run.code != 0
+        assert len(stack.resources()) == count
+        return run.text
+
+    program.write_text(program.read_text().replace("protect=True", "protect=False"))
+    assert "protect" in refusal("--run-program", "--refresh")
+    stack.set("deletionProtection", False)
+    assert "`pulumi up`" in refusal("--run-program", "--refresh", "--skip-preview")
+    stack.ok("destroy", "--preview-only", "--run-program", "--refresh")
+
+    program.write_text(program.read_text().replace("protect=False", "protect=True"))
+    assert "protect" in refusal("--run-program")
+    assert "protect" in refusal("--run-program", "--skip-preview")
+
+    program.write_text(program.read_text().replace("protect=True", "protect=False"))
+    stack.up()
+    revoked = stack.project / "state.json"
+    revoked.write_text(stack.state(plain=True).replace(stack.lab.token, "x" * 64))
+    stack.ok("stack", "import", "--file", str(revoked))
+    assert "add --run-program" in refusal()
+    stack.ok("destroy", "--yes", "--skip-preview", "--run-program")
     assert (stack.cloud_objects(), stack.resources()) == ({}, [])

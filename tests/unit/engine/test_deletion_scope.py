@@ -7,7 +7,7 @@ from oxide_components.engine.deletion_scope import deletion_scope
 
 STATE = [
     {"urn": "provider"},
-    {"urn": "cluster"},
+    {"urn": "cluster", "custom": False},
     {"urn": "network", "parent": "cluster"},
     {"urn": "subnet", "deletedWith": "network"},
     {"urn": "database", "propertyDependencies": {"a": ["network"], "b": None}, "protect": True},
@@ -26,8 +26,8 @@ EVERYTHING = "provider cluster network subnet database bastion record"
         ("destroy --target cluster", "cluster network subnet database", True),
         ("destroy --target=prov* -tsubnet", "provider bastion record subnet", True),
         ("destroy -yt record", "record", True),
-        ("destroy -x record", "cluster network subnet database", False),
-        ("destroy --exclude-protected", "provider subnet bastion record", False),
+        ("destroy -x record", "cluster network subnet database", True),
+        ("destroy --exclude-protected", "provider subnet bastion record", True),
         ("up -m destroy", EVERYTHING, False),
     ],
 )
@@ -37,6 +37,12 @@ def test_target_and_exclude_options_limit_the_deletion_scope(
     scope = deletion_scope(parse_command(["pulumi", *command.split()]), STATE)
 
     assert (scope.urns, scope.is_certain) == (set(deleted.split()), is_certain)
+
+
+def test_the_scope_is_uncertain_if_a_kept_resource_depends_on_a_component() -> None:
+    state = [*STATE, {"urn": "app", "dependencies": ["cluster"]}]
+
+    assert not deletion_scope(parse_command(["pulumi", "destroy", "-x", "app"]), state).is_certain
 
 
 def test_a_variable_applies_unless_its_option_is_given(monkeypatch: pytest.MonkeyPatch) -> None:

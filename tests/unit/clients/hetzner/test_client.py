@@ -172,3 +172,9 @@ def test_a_retry_is_advised_for_an_outage_but_not_for_a_rejected_token(
         cloud.servers.get_all()
 
     assert api.with_retry_advice(raised.value).endswith(end)
+
+
+@pytest.mark.parametrize("code", ["forbidden", "token_readonly"])
+def test_a_read_only_token_is_named_as_the_cause(code):
+    with pytest.raises(api.AccessError, match="Read & Write"), api.explained("prod"):
+        raise APIException(code, "not permitted", None)

@@ -380,11 +380,16 @@ def test_a_refresh_forecasts_a_destroy_of_the_whole_stack(monkeypatch, state):
 
 
 @pytest.mark.parametrize("option", ["--exclude=**bastion", "-x**bastion", "--exclude-protected"])
-def test_a_server_that_the_destroy_may_exclude_blocks_it(monkeypatch, state, option):
+def test_a_server_that_the_destroy_excludes_blocks_it(monkeypatch, state, option):
     bastion = server("bastion")
-    state(declared(bastion), options=("--stack", "org/prod", option))
+    gateway = server("gateway")
+    kept = declared(bastion, urn="bastion", protect=True)
+    state(kept, declared(gateway), options=("--stack", "org/prod", option))
 
-    assert "bastion" in refusal(monkeypatch, server("demo-cp-1", **NODE), bastion)
+    error = refusal(monkeypatch, server("demo-cp-1", **NODE), bastion, gateway)
+
+    assert "bastion" in error
+    assert "gateway" not in error
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,19 @@
 """A destroy is refused before its first step if the program has its own resources."""
 
 import json
+from dataclasses import replace
 
 import pytest
+from hcloud.load_balancer_types import LoadBalancerType
+from hcloud.locations import Location
+from hcloud.networks import NetworkSubnet
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
@@ -32,7 +38,7 @@ class Stack:
         )
         self.run = Run(account=Account(token=TOKEN, endpoint=f"{root}/v1"))
         self.resources = []
-        self.add("cluster", "oxide:index:Cluster", provider="")
+        self.add("cluster", "oxide:index:Cluster", provider="", custom=False)
         self.add("oxide", "pulumi:providers:oxide", provider="")
         self.add("network", api.NETWORK, id=str(self.network.id), outputs={"name": "lab"})
         inputs = {
@@ -80,7 +86,7 @@ def stack(tmp_path, monkeypatch):
 def test_deletion_protection_refuses_only_a_destroy_of_the_cluster(stack):
     stack.protect_cluster()
     stack.add("address", api.PRIMARY_IP)
-    stack.add("child", api.PRIMARY_IP, parent="cluster")
+    stack.add("child", api.PRIMARY_IP, dependencies=["cluster"])
 
     for options in ("", "--exclude address", "--target cluster --target-dependents"):
         assert "has deletion protection" in stack.refusal(f"destroy {options}")
@@ -112,7 +118,7 @@ def test_a_variable_can_make_the_destroy_run_the_program(stack, monkeypatch):
 def test_a_protected_resource_of_the_program_refuses_the_destroy(stack):
     stack.add("my data", "hcloud:index/volume:Volume", protect=True)
 
-    assert "`pulumi state unprotect 'my data'`" in stack.refusal("destroy --run-program")
+    assert "`pulumi state unprotect 'my data'`" in stack.refusal("destroy --run-program -yf")
     assert "`pulumi destroy --exclude-protected`" in stack.refusal()
     assert stack.refusal("destroy --exclude-protected") == ""
 
@@ -144,13 +150,58 @@ def test_a_server_that_the_destroy_deletes_is_no_obstacle(stack):
     assert stack.refusal("destroy --exclude-protected") == ""
 
 
-def test_a_missing_object_is_no_obstacle_before_a_refresh(stack):
+def test_a_missing_object_is_no_obstacle_before_a_refresh(stack, tmp_path, monkeypatch):
     firewall = {"urn": "firewall", "type": api.FIREWALL, "provider": "hcloud::1", "id": "404"}
     stack.resources.insert(0, firewall)
     stack.guard["dependencies"].append("firewall")
 
     assert "no longer has the firewall" in stack.refusal()
     assert stack.refusal("destroy --refresh") == ""
+
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "Pulumi.yaml").write_text("name: shop\noptions: {refresh: always}\n")
+    assert stack.refusal() == ""
+    assert "no longer has the firewall" in stack.refusal("destroy --refresh=false")
+
+
+def test_a_protection_that_the_program_may_remove_is_left_to_the_preview(stack):
+    stack.add("data", "hcloud:index/volume:Volume", protect=True)
+    assert stack.refusal("destroy --run-program") == ""
+
+    stack.protect_cluster()
+    command = "destroy --run-program --refresh"
+    assert stack.refusal(command) == ""
+    assert "has deletion protection" in stack.refusal(f"{command} --skip-preview")
+
+
+def test_the_objects_of_a_second_clusters_controllers_go_with_that_cluster(stack):
+    stack.guard["inputs"]["own_network"] = True
+    wait_for_actions(stack.network.add_subnet(NetworkSubnet("10.0.2.0/24", "cloud", "eu-central")))
+    labels = {"cluster": "green", NODE_GROUP_LABEL: "green-batch"}
+    new_server(stack.cloud, "green-batch-a", networks=[stack.network], labels=labels)
+    creation = stack.cloud.load_balancers.create(
+        "front",
+        LoadBalancerType(name="lb11"),
+        location=Location("nbg1"),
+        labels={SERVICE_LABEL: "1"},
+    )
+    wait_for_actions(creation.action)
+    wait_for_actions(creation.load_balancer.attach_to_network(stack.network, ip="10.0.2.9"))
+    inputs = {**stack.guard["inputs"], "cluster_name": "green", "subnets": ["10.0.2.0/24"]}
+    stack.add("green", "oxide:index:CloudCleanup", inputs=inputs)
+
+    assert stack.refusal() == ""
+    for name in ("front", "green-batch-a"):
+        assert f"{name} does not belong" in stack.refusal("destroy --exclude green")
+
+    new_server(stack.cloud, "joined", networks=[stack.network], labels={"cluster": "green"})
+    assert "joined does not belong" in stack.refusal()
+
+
+def test_a_revoked_token_names_the_option_that_uses_the_new_one(stack):
+    stack.run.account = replace(stack.run.account, token="x" * 64)
+
+    assert "add --run-program" in stack.refusal()
 
 
 def test_a_cluster_alone_is_left_to_its_guard(stack):
