@@ -97,12 +97,12 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         effect = _strongest_effect(changes)
         description = "; ".join(str(change.description) for change in shown)
         if news.is_skipped:
-            announce(news.urn, f"skipped (rollout.skipNodes); {description}", Effect.WAITING)
+            _announce(news, f"skipped (rollout.skipNodes); {description}", Effect.WAITING)
             return False
         if _strongest_effect(shown) == Effect.WAITING:
-            announce(news.urn, description, Effect.WAITING)
+            _announce(news, description, Effect.WAITING)
             return effect != Effect.WAITING or needs_record
-        announce(news.urn, description, effect)
+        _announce(news, description, effect)
         if touches_node and effect != Effect.CREATED:
             _preview_effects(news, effect)
         return True
@@ -202,6 +202,12 @@ def _resumption(effects: Set[Effect]) -> list[PlannedChange]:
     if effects & {Effect.CREATED, Effect.REBOOTED}:
         return []
     return [PlannedChange(Effect.UNCERTAIN, f"{_RESUMES}, so {MAY_RESTART}")]
+
+
+def _announce(news: NodeProps, description: str, effect: Effect) -> None:
+    """A refresh compares with the last update's settings, which may have changed since."""
+    if news.run.has_program or news.kubeconfig:
+        announce(news.urn, description, effect)
 
 
 def _preview_effects(props: NodeProps, effect: Effect) -> None:

@@ -479,6 +479,14 @@ def test_the_preview_announces_that_a_node_that_is_down_may_be_restarted(
     assert "may be restarted without a drain" in cluster.messages[-1]
 
 
+def test_a_refresh_does_not_announce_the_revert_of_a_manual_change(cluster: RunningCluster) -> None:
+    recorded = cluster.props("demo-worker-1", server_type="cx33")
+    refreshed = {**recorded, "server_type": "cx43"}
+
+    assert cluster.preview(NodeWithConfig(), refreshed, {**recorded, "kubeconfig": ""})
+    assert cluster.messages == []
+
+
 def test_a_refresh_does_not_announce_the_repair_of_the_last_update(cluster: RunningCluster) -> None:
     repaired = {**cluster.props("demo-worker-1"), "lacks": {"firewall_ids": [3]}}
     refreshed = NodeWithConfig().read("id", repaired).outs
