@@ -31,9 +31,16 @@ def delete_with_pods(api: KubernetesApi, name: str) -> None:
         api.call("DELETE", "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"]))
 
 
+def registration_command(name: str, address: str) -> str:
+    """A kubelet creates its Node only at startup, and the new Node can get another pod CIDR."""
+    return (
+        f"kubectl delete pods -A --wait=false --field-selector spec.nodeName={name} && "
+        f"talosctl -n {address} service kubelet restart"
+    )
+
+
 def stale_node_fix(name: str, address: str) -> str:
     return (
-        f"run `kubectl delete node {name} && kubectl delete pods -A --wait=false --field-selector "
-        f"spec.nodeName={name} && talosctl -n {address} service kubelet restart`, which registers "
-        "the node again and recreates its pods"
+        f"run `kubectl delete node {name} && {registration_command(name, address)}`, which "
+        "registers the node again and recreates its pods"
     )

@@ -145,7 +145,9 @@ def _missing(survey: Survey) -> Iterator[Finding]:
     members = [node for node in created if node.observed.is_control_plane]
     lost = [node.name for node in members if node.server is None]
     if lost and not Quorum(members=len(members), voting=len(members) - len(lost)).holds:
-        yield Finding("etcd", f"has lost its quorum: {', '.join(lost)} have no server", _RESTORE)
+        yield Finding(
+            "etcd", f"has lost its quorum: Hetzner has no server for {', '.join(lost)}", _RESTORE
+        )
         reports = [node for node in reports if node.name not in lost]
     command = recreation_command(*lost)
     for report in (node for node in reports if node.server is None):

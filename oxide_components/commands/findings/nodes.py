@@ -7,7 +7,11 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from oxide_components.clients.hetzner.api import FIREWALL
-from oxide_components.clients.kubernetes.stale_nodes import is_stale, stale_node_fix
+from oxide_components.clients.kubernetes.stale_nodes import (
+    is_stale,
+    registration_command,
+    stale_node_fix,
+)
 from oxide_components.clients.talos.controllers import FIX
 from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.survey.cluster import Survey
@@ -147,10 +151,9 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
         step = f"run `{talosctl} service kubelet start`"
         yield Finding(name, f"Talos has stopped retrying the kubelet: {event}", step)
     elif seen.is_registered is False:
-        # Suggest a restart, because a kubelet creates its Node object only at startup.
         step = (
-            f"run `{talosctl} service kubelet restart`, and look at `{talosctl} logs kubelet` if "
-            "that does not help"
+            f"run `{registration_command(name, report.address)}`, and look at "
+            f"`{talosctl} logs kubelet` if that does not help"
         )
         yield Finding(name, "its server is running, but it has no Node object in Kubernetes", step)
     elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):

@@ -38,6 +38,6 @@ def permanent_settings(config: ClusterConfig) -> str:
         f"location: {locations}, in the network zone {config.network_zone}",
         f"size: {room} (podCidr {plan.pods})",
         f"public IP addresses: {_PUBLIC_NODES[config.network.public_nodes]} (network.publicNodes)",
-        f"talos.diskEncryption: {encryption}, until you replace every node",
+        f"talos.diskEncryption: {encryption} (a change requires replacing every node)",
     )
     return "\n  ".join(lines)

@@ -216,7 +216,8 @@ PROTECTIONS: Final = (
         _HELM_VALUES,
         _switch(_encrypts_by_default, "the new value"),
         "turns off the default encryption of new PVCs",
-        f"set it to {ENCRYPTED_VOLUMES}",
+        f"set it to {ENCRYPTED_VOLUMES}, or, if addons.csi.values has your own storageClasses, "
+        "give an encrypted one `defaultStorageClass: true`",
     ),
     Protection(
         "deletionProtection",

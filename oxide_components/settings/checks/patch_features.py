@@ -156,3 +156,17 @@ def _disk_warnings(
         reason = f"does not trim EPHEMERAL, which is encrypted without {_DISCARDS}"
         fix = f"set talos.filesystemTrim to true, or set {_DISCARDS} in your own VolumeConfig"
         yield trim[-1].problem("kind", "FilesystemTrimConfig", reason, fix, level=WARNING)
+
+
+@only_warns
+def kubespan_warnings(config: Sequence[Document]) -> Iterator[Problem]:
+    """For a cluster whose Cilium masquerades with BPF."""
+    path = "KubeSpanConfig.enabled"
+    document, value = last_value(by_object(config).get(("KubeSpanConfig", ""), ()), "enabled")
+    if document is None:
+        path = "machine.network.kubespan.enabled"
+        document, value = last_value(config, path)
+    if document and as_text(value) == "true":
+        reason = "conflicts with Cilium's bpf.masquerade, so pods may not reach other nodes"
+        fix = "remove it; to encrypt pod traffic between nodes, set cilium.encryption"
+        yield document.problem(path, value, reason, fix, WARNING)

@@ -12,13 +12,16 @@ from oxide_components.common.facts.naming import (
 )
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, parse_talos
 from oxide_components.errors import Problem
+from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.schema.invalid_values import known
 
+from .cilium_conflicts import Agent
 from .combined_patches import documents_of, startup_problems
 from .copied_patches import cluster_dns_warnings, image_warnings, placeholder_warnings
+from .helm_values import own_cilium_values
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
-from .patch_features import feature_warnings
+from .patch_features import feature_warnings, kubespan_warnings
 from .patch_protections import protection_warnings
 from .risky_patches import patch_warnings
 
@@ -121,12 +124,20 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
         profiles[0] = replace(profiles[0], patches=patches)
     for profile in profiles:
         yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
+    if known(lambda: _masquerades_with_bpf(settings), False):
+        for profile in profiles:
+            yield from kubespan_warnings(documents_of(profile.patches, is_worker=profile.is_worker))
     # Last, because an invalid version ends this check.
     version = settings.kubernetes_version or DEFAULT_KUBERNETES_VERSION
     for profile in profiles:
         yield from image_warnings(
             documents_of(profile.patches, is_worker=profile.is_worker), version
         )
+
+
+def _masquerades_with_bpf(settings: "Settings") -> bool:
+    values = merge(own_cilium_values(settings), settings.cilium.values)
+    return Agent(values).has("enable-bpf-masquerade")
 
 
 def _services_patch(settings: "Settings") -> str:

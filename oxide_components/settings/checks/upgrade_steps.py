@@ -331,7 +331,7 @@ def newer_versions(
         return None
     changes = zip(VERSION_SETTINGS, source, best, strict=True)
     upgrades = [f"{key} {new}" for key, old, new in changes if new != old]
-    return f"newer versions are tested together: {', '.join(upgrades)} (docs/upgrades.md)"
+    return f"you can upgrade in one update to: {', '.join(upgrades)} (docs/upgrades.md)"
 
 
 def _numbers(version: str) -> tuple[int, int, int]:

@@ -548,7 +548,8 @@ def test_each_node_or_service_that_is_down_is_reported(demo: SurveyedCluster) ->
     assert "check its DNS record" in findings["api.example.com"]
     assert f"`kubectl uncordon {CP_3}`" in findings[CP_3]
     assert "`talosctl -n 10.0.0.14 service kubelet start`" in findings[WORKER_1]
-    assert "`talosctl -n 10.0.0.15 service kubelet restart`" in findings[WORKER_2]
+    deletion = f"kubectl delete pods -A --wait=false --field-selector spec.nodeName={WORKER_2}"
+    assert f"`{deletion} && talosctl -n 10.0.0.15 service kubelet restart`" in findings[WORKER_2]
 
 
 def test_a_blocking_pdb_is_a_problem_unless_healthy_and_operator_owned(

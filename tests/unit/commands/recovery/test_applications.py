@@ -181,6 +181,41 @@ def test_no_update_starts_without_consent(pulumi, monkeypatch):
     assert _updates() == []
 
 
+@pytest.mark.parametrize("is_reachable", [True, False])
+@pytest.mark.parametrize("confirmed", [True, False])
+def test_recover_and_replace_pass_yes_only_if_the_user_did(
+    pulumi, monkeypatch, is_reachable, confirmed
+):
+    _write_preview("error: resource monitor shut down")
+    shown = []
+    monkeypatch.setattr(PulumiCli, "show", lambda _cli, *words: shown.append(words) or 0)
+    monkeypatch.setattr(recover, "wait_for_api", lambda _: is_reachable)
+    monkeypatch.setattr(command, "provider_errors", lambda _: [] if is_reachable else ["refused"])
+
+    recover.refresh_and_update(pulumi, {}, confirmed=confirmed)
+    command._create_servers(pulumi, command.Request(nodes=[], confirmed=confirmed))
+
+    assert [words[0] for words in shown].count("up") == 2
+    assert {"--yes" in words for words in shown} == {confirmed}
+    assert confirmed or not any("--skip-preview" in words for words in shown)
+
+
+def test_the_api_is_checked_with_decrypted_kubeconfigs(pulumi, monkeypatch):
+    exports = []
+
+    def provider_errors(_deployment):
+        exports.append(Path("calls").read_text().splitlines()[-1])
+        return []
+
+    for module in (applications, command):
+        monkeypatch.setattr(module, "provider_errors", provider_errors)
+
+    update_during_outage(pulumi, confirmed=True)
+    command._create_servers(pulumi, command.Request(nodes=[], confirmed=True))
+
+    assert ["stack export --show-secrets" in export for export in exports] == [True, True]
+
+
 def test_no_update_starts_after_ctrl_c_in_the_preview(pulumi, monkeypatch):
     monkeypatch.setenv("INTERRUPTED", "--non-interactive")
 

@@ -331,7 +331,7 @@ def test_the_first_preview_lists_the_permanent_choices(
         "  location: hel1, in the network zone eu-central",
         "  size: room for 32 nodes (podCidr 10.0.16.0/20)",
         "  public IP addresses: all nodes (network.publicNodes)",
-        "  talos.diskEncryption: off, until you replace every node",
+        "  talos.diskEncryption: off (a change requires replacing every node)",
     ]
 
 

@@ -16,6 +16,7 @@ ENCRYPTED = {"talos.diskEncryption": True}
 ISOLATED = {"talos.workloadIsolation": True}
 DELETE = {"$patch": "delete"}
 NO_DNS = {"cluster": {"coreDNS": {"disabled": True}}}
+KUBESPAN = {"machine": {"network": {"kubespan": {"enabled": True}}}}
 MAY_MATCH_PVC = "may also match the volume of a PVC"
 NO_POD_SECURITY = "disables Pod Security"
 
@@ -37,6 +38,8 @@ def enforce(level: str) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("settings", "text"),
     [
+        (patches(KUBESPAN), "conflicts with Cilium's bpf.masquerade"),
+        (patches(document("KubeSpanConfig", enabled=True)), "conflicts with Cilium's"),
         (patches(disk("!system_disk")), MAY_MATCH_PVC),
         (patches(disk("system_disk == false && disk.size > 10u * GB")), MAY_MATCH_PVC),
         (patches(disk("disk.dev_path == '/dev/sdb'")), MAY_MATCH_PVC),
@@ -80,6 +83,9 @@ def test_a_risky_patch_gets_one_warning(settings: dict[str, Any], text: str) -> 
 @pytest.mark.parametrize(
     "settings",
     [
+        patches(KUBESPAN) | {"cilium.values": {"bpf": {"masquerade": False}}},
+        patches(KUBESPAN, {"machine": {"network": {"kubespan": DELETE}}}),
+        patches(document("KubeSpanConfig", enabled=False)),
         patches(disk(BY_ID)),
         patches(disk(f"!system_disk && {BY_ID}")),
         patches(disk("!system_disk"), disk(BY_ID)),
