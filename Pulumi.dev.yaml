@@ -1,7 +1,7 @@
 # A small real cluster: one control plane and one worker at Hetzner.
 #
 #   pulumi stack init dev
-#   pulumi config set --secret hcloud:token ...
+#   pulumi config set --secret hcloud:token
 #   pulumi up
 #
 # The first `pulumi up` builds the Talos image. The Talos and Kubernetes APIs allow only the IP address

@@ -1,5 +1,5 @@
 """
-Writes the versions of Pulumi from `common/facts/tools` into README.md:
+Writes the version of Pulumi from `common/facts/tools` into README.md:
 
     .venv/bin/python -m scripts.tool_versions
 """
@@ -7,14 +7,13 @@ Writes the versions of Pulumi from `common/facts/tools` into README.md:
 import re
 from pathlib import Path
 
-from oxide_components.common.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
+from oxide_components.common.facts.tools import PULUMI_VERSION
 
 README = Path(__file__).parents[1] / "README.md"
 
 
 def with_versions(text: str) -> str:
-    versions = f"{OLDEST_PULUMI_VERSION} or newer (tested with {PULUMI_VERSION})"
-    return re.sub(r"[\d.]+ or newer \(tested with [\d.]+\)", versions, text)
+    return re.sub(r"(\[Pulumi\]\S+) [\d.]+ or newer", rf"\1 {PULUMI_VERSION} or newer", text)
 
 
 if __name__ == "__main__":
