@@ -17,9 +17,17 @@ REAL := -n 0 -m real_nodes
 EMULATED := -m "not real_nodes"
 NOT_SLOW := -m "not slow"
 SOAK_FILES := $(sort $(wildcard tests/lab/soak/soak_*.py lab/tests/soak_*.py))
-# The soak files, and the tests that cover more cases in a soak than in `make test-all`.
-SOAK_TESTS := tests/model $(QUICK_TESTS) $(SOAK_FILES) $(sort $(wildcard lab/tests/test_hetzner_*.py)) \
-  $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/*/test_*.py)
+# The parts of the soak. `model` and `lab` cover more cases in a soak than in `make test-all`.
+PARTS ?= real model lab acceptance applications updates recovery other
+soak_files = $(wildcard $(patsubst %,tests/lab/soak/soak_%.py,$(1)))
+SOAK_real := $(wildcard tests/lab/*/test_*.py) $(SOAK_FILES)
+SOAK_model := tests/model $(QUICK_TESTS) $(sort $(wildcard lab/tests/test_hetzner_*.py))
+SOAK_lab := $(shell grep -l -e tests.support.soak -e small_cluster tests/lab/*/test_*.py)
+SOAK_acceptance := $(call soak_files,acceptance bench sold_out limits)
+SOAK_applications := $(call soak_files,applications restore examples data_disks)
+SOAK_updates := $(call soak_files,traffic* rollouts ca_rotation* wait_for newer_kubernetes kubelet_config)
+SOAK_recovery := $(call soak_files,killed_* unfinished_* *_outage* hung_nodes lost_servers replace blocked_address)
+SOAK_other := $(filter-out $(SOAK_acceptance) $(SOAK_applications) $(SOAK_updates) $(SOAK_recovery),$(SOAK_FILES))
 # The flags of the installation, so that checks find its compiled packages.
 GO_FLAGS = $(shell $(PYTHON3) -c 'from lab.tools.build import GO_FLAGS; print(GO_FLAGS)')
 GO = GOFLAGS="$(GO_FLAGS)" CGO_ENABLED=0 GOWORK=off go
@@ -87,10 +95,13 @@ test-real: ## Run the tests with real Talos nodes (needs root and Linux 6.15 or 
 	@$(PYTHON3) -m lab install
 	@$(PYTEST) $(REAL) tests/lab
 
-soak: install-all ## Run the long pre-release tests: more random sequences, kill points, settings and real nodes
-	@seed=$${OXIDE_SOAK:-$$(date +%s)} && echo "OXIDE_SOAK=$$seed make soak runs the same examples" && \
-	  export OXIDE_SOAK=$$seed && $(PYTEST) $(REAL) $(SOAK_TESTS) && \
-	  $(PYTEST) --hypothesis-seed=$$seed $(EMULATED) $(SOAK_TESTS)
+soak: $(if $(filter real,$(PARTS)),install-all,install-emulated) ## Run the long pre-release tests (hours), or only some parts: PARTS="model updates"
+	$(foreach part,$(PARTS),$(if $(SOAK_$(part)),,$(error PARTS: $(part) is unknown; CONTRIBUTING.md lists the parts)))
+	@export OXIDE_SOAK=$${OXIDE_SOAK:-$$(date +%s)}; failed=; \
+	  $(foreach part,$(PARTS),echo "OXIDE_SOAK=$$OXIDE_SOAK make soak PARTS=$(part)"; \
+	    $(PYTEST) --hypothesis-seed=$$OXIDE_SOAK $(if $(filter real,$(part)),$(REAL),$(EMULATED)) $(SOAK_$(part)) \
+	    || failed="$$failed $(part)";) \
+	  test -z "$$failed" || { echo "Failed parts:$$failed" >&2; exit 1; }
 
 test-lab: install-all ## Run only the lab tests, with real nodes if this machine supports them
 	@$(PYTEST) $(REAL) tests/lab

@@ -1,5 +1,5 @@
 # Untried: this workflow passes actionlint, but it has not run on GitHub yet.
-# The job is not root, so it skips the tests with real nodes.
+# The jobs are not root, so they omit the part with real nodes.
 name: Soak
 
 on:
@@ -13,7 +13,11 @@ permissions:
 jobs:
   soak:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [model, lab, acceptance, applications, updates, recovery, other]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,4 +29,4 @@ jobs:
         with:
           go-version-file: lab/go.mod
           cache-dependency-path: lab/**/go.sum
-      - run: make soak
+      - run: make soak PARTS=${{ matrix.part }}
