@@ -3,6 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.drain import pods_on
 from oxide_components.clients.kubernetes.objects import claims_of, qualified_name
 from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.kubernetes.services import (
@@ -93,8 +94,10 @@ class ServicePods:
 
 
 def last_pods(api: KubernetesApi, node: str, service: Service) -> list[str]:
-    """Name the Ready pods of a Service if all are on this node."""
+    """Name the Ready pods of a Service if all are on this node, and other users of their PVCs."""
     serving = [pod for pod in service.pods(api) if is_serving(pod)]
-    if any(node_of(pod) != node for pod in serving):
+    if {node_of(pod) for pod in serving} != {node}:
         return []
-    return [qualified_name(pod) for pod in serving]
+    claims = {claim for pod in serving for claim in claims_of(pod)}
+    sharing = [pod for pod in pods_on(api, node) if claims & claims_of(pod)]
+    return [qualified_name(pod) for pod in (*serving, *sharing)]

@@ -152,6 +152,16 @@ def test_other_pods_keep_running_while_a_pdb_holds_a_last_pod(new_site):
     assert site.store.evicted == []
 
 
+def test_a_last_pod_goes_together_with_the_pod_that_holds_its_volume(new_site):
+    site = new_site(pods="1")
+    site.add_pod("1")["metadata"]["labels"] = {"app": "jobs"}
+    for pod in site.store.named(PODS).values():
+        pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+
+    assert _drain(site) == DRAIN_SECONDS
+    assert site.store.evicted == ["web-1", "web-2"]
+
+
 def test_a_slow_pod_leaves_time_for_the_health_check(new_site, warnings):
     site = new_site()
     site.pod_seconds = 110
