@@ -112,13 +112,12 @@ def test_a_permanent_error_is_not_retried(answer: tuple[int, Any]) -> None:
     assert hetzner.requests == 1
 
 
-def test_retries_stop_at_the_timeout() -> None:
+def test_retries_stop_at_the_timeout(monkeypatch) -> None:
     hetzner = FakeHetzner((503, b""))
-    begin = time.monotonic()
-    with client_for(hetzner, timeout=0.3) as cloud, pytest.raises(APIException):
+    monkeypatch.setattr(time, "monotonic", lambda: 10 * hetzner.requests)
+    with client_for(hetzner, timeout=35) as cloud, pytest.raises(APIException):
         cloud.locations.get_all()
-    assert time.monotonic() - begin < 1
-    assert hetzner.requests > 2
+    assert hetzner.requests == 4
 
 
 def test_an_overall_timeout_covers_all_requests() -> None:
