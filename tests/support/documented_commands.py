@@ -13,7 +13,7 @@ RUN = re.compile(
     r"|talosctl (-n \S+ )?etcd (alarm|defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
     r"|kubectl (-n \S+ )?(create|patch|delete (configmap|serviceaccount))\b"
-    r"|kubectl --kubeconfig \S+ config |\(umask 077 && kubectl config view "
+    r"|kubectl --kubeconfig \S+ config |\(umask 077 && (kubectl config view|talosctl -n \S+ read) "
     r"|pulumi (config|preview|stack|state unprotect|up --refresh)\b"
 )
 """Commands that are safe to run on a running cluster."""

@@ -51,8 +51,8 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
             f"has no quorum: {len(failed)} of {quorum.members} members are not healthy, but "
             f"{quorum.needed} must be healthy. {'; '.join(reasons)}",
             "start any control planes that are off. If a change to the settings broke etcd, revert "
-            "it. Then run `pulumi up`. Restore a snapshot only if the control planes' disks are "
-            "lost (docs/restore.md)",
+            "it. Then run `pulumi up`. Restore a snapshot only if etcd's data is lost, wiped or "
+            "corrupt (docs/restore.md#which-case-is-mine)",
         ).as_consequence(when=survey.is_control_plane_changing)
         return
     for node in failed:

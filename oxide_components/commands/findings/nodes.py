@@ -72,7 +72,8 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
             "control planes",
             "neither the Talos API nor the Kubernetes API answers from this machine",
             f"check your connection. If adminCidrs (now: {', '.join(admitted) or 'none'}) does not "
-            "include your IP address, run `oxide firewall open`",
+            "include your IP address, run `oxide firewall open`. If that does not help, see "
+            "docs/troubleshooting.md#no-control-plane-answers",
             Severity.UNKNOWN,
         ).as_consequence(when=survey.is_control_plane_changing)
 

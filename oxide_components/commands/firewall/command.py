@@ -42,7 +42,7 @@ def _report_reach(firewalls: TemporaryFirewalls, address: str) -> None:
     private = firewalls.private_clusters()
     if names or not private:
         servers = names or "the public control planes that this stack creates"
-        print(f"{address} can reach the APIs of {servers}.")
+        print(f"The firewall allows {address} to reach the APIs of {servers}.")
     if private:
         print(
             f"warning: {address} gets no access to {listed(private)}, whose control planes have "

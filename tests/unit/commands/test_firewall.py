@@ -291,7 +291,7 @@ def test_open_claims_no_access_to_private_control_planes(
 
     assert main(["firewall", "open"]) == 0
     output = capsys.readouterr()
-    assert "can reach" not in output.out
+    assert "firewall allows" not in output.out
     assert f"{RUNNER} gets no access to demo" in output.err
 
 
