@@ -487,7 +487,7 @@ def test_newer_versions_that_are_tested_together_are_suggested() -> None:
 
     talos, cilium, kubernetes = new
     text = newer_versions("v1.13.13", cilium, "1.35.2")
-    assert f"together: talosVersion {talos}, kubernetesVersion {kubernetes} (docs" in (text or "")
+    assert f"update to: talosVersion {talos}, kubernetesVersion {kubernetes} (docs" in (text or "")
     # No more than the next minor, which is all that a run can reach.
     assert "kubernetesVersion 1.35" in (newer_versions("v1.13.13", cilium, "1.34.2") or "")
 
