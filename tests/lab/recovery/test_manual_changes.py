@@ -268,9 +268,9 @@ def test_the_advised_command_restores_a_deleted_node_object(stack: Stack) -> Non
     (finding,) = (finding for finding in _findings(stack) if finding["subject"] == WORKER)
     assert "has no Node object in Kubernetes" in finding["problem"]
 
-    tool, *command = finding["next_step"].split("`")[1].split()
-    assert tool == "talosctl"
-    stack.talosctl(*command)
+    command = finding["next_step"].split("`")[1]
+    process = run_shell(stack.lab, stack.project, f'eval "$(bin/oxide access)"\n{command}')
+    assert process.returncode == 0, process.stderr
 
     eventually("it is back", lambda: stack.ready_nodes() == NODES)
     assert WORKER not in _problems(stack)
