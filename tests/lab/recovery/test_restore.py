@@ -174,7 +174,8 @@ def test_a_backup_that_fails_is_reported_with_its_reason(
 
 def test_deleted_control_planes_are_not_recreated_after_quorum_is_lost(stack: Stack) -> None:
     _delete(stack, {"restore-cp-1", "restore-cp-3"})
-    assert "etcd: has lost its quorum: restore-cp-1, restore-cp-3" in stack.diagnose().stdout
+    finding = "etcd: has lost its quorum: Hetzner has no server for restore-cp-1, restore-cp-3"
+    assert finding in stack.diagnose().stdout
     # etcd can no longer create a snapshot, but its data file can still be read.
     command = ("talosctl", "-n", "10.0.0.12", "read", "/var/lib/etcd/member/snap/db")
     stack.talosctl("config", "info")  # leaves the credentials in the project
