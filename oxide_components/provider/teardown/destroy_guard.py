@@ -43,8 +43,8 @@ identified by their labels.
 """
 
 _NEW_TOKEN: Final = (
-    "If you have changed the token, add --run-program to the destroy, which otherwise uses the "
-    "token in the state"
+    "If you have changed the token, add --run-program --refresh=false to the destroy, which "
+    "otherwise uses the token in the state"
 )
 
 
@@ -248,12 +248,12 @@ def destroy_refusal(
 ) -> str | None:
     """Return an error message if anything would block the destroy, or Hetzner is unreachable."""
     project = Project.of(props.run, props.cluster_name)
-    is_cluster_missing = False
     try:
         reasons = obstacles(project, props, is_forecast=is_forecast)
         if not will_refresh:
             reasons += missing_objects(project.client, state, [props.urn or ""])
-            is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
+        # Also before a refresh, which would remove the resources from the state.
+        is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
     except OxideError as error:
         return (
             f"Nothing was deleted, because a request failed: {error}. Check the connection and "
@@ -266,7 +266,7 @@ def destroy_refusal(
             "belong to a different project. Nothing was deleted. Check "
             f"{props.run.account.token_setting}. {_NEW_TOKEN}. If the whole cluster was deleted by "
             f"hand, run `pulumi refresh --exclude '{naming.KUBERNETES_OBJECTS}'`, then the same "
-            "command again"
+            "command with --refresh=false"
         )
     if not reasons:
         return None

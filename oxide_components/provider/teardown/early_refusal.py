@@ -71,8 +71,10 @@ def _protection_refusal(
             "deletionProtection to false and run `pulumi up`. If the cluster is down, see "
             "docs/operations.md#destroying-a-broken-cluster"
         )
-    if is_left_to_preview:
-        return None
+    return None if is_left_to_preview else _protected_resources_refusal(command, state)
+
+
+def _protected_resources_refusal(command: EngineCommand, state: StackState) -> str | None:
     protected = [
         resource["urn"]
         for resource in state.resources
@@ -89,6 +91,8 @@ def _protection_refusal(
         sentences.append("To keep them, run `pulumi destroy --exclude-protected`")
     unprotect = f"pulumi state unprotect {shlex.join(protected)}"
     sentences.append(f"To let a destroy delete them and their data, run `{unprotect}`")
+    if command.runs_program:
+        sentences.append("Also remove their `protect` option, or the destroy stops halfway")
     return ". ".join(sentences)
 
 

@@ -3,7 +3,9 @@
 from collections.abc import Callable
 
 from tests.lab.helpers.addons import ADDON_SETTINGS
+from tests.lab.helpers.hetzner_project import purge_project
 from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
+from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack
 from tests.support.hetzner_steps import new_network, wait_for_actions
 
@@ -132,6 +134,35 @@ def test_a_destroy_with_the_program_follows_its_protection_and_token(new_stack) 
     revoked = stack.project / "state.json"
     revoked.write_text(stack.state(plain=True).replace(stack.lab.token, "x" * 64))
     stack.ok("stack", "import", "--file", str(revoked))
-    assert "add --run-program" in refusal()
-    stack.ok("destroy", "--yes", "--skip-preview", "--run-program")
+    _refresh_always(stack)
+    assert "add --run-program --refresh=false" in refusal()
+    stack.ok("destroy", "--yes", "--skip-preview", "--run-program", "--refresh=false")
     assert (stack.cloud_objects(), stack.resources()) == ({}, [])
+
+
+def test_a_refreshing_destroy_keeps_the_state_if_hetzner_lists_no_cluster(new_stack, tmp_path):
+    stack = new_stack("unlisted", controlPlanes=1, workers=0)
+    program = stack.project / "__main__.py"
+    program.write_text(program.read_text() + _PROTECTED_VOLUME.replace("True", "False"))
+    stack.up()
+    _refresh_always(stack)
+    count = len(stack.resources())
+    state = stack.state(plain=True)
+    exported = tmp_path / "state.json"
+
+    exported.write_text(state.replace(stack.lab.token, stack.lab.other_token))
+    stack.ok("stack", "import", "--file", str(exported))
+    assert "may belong to a different project" in assert_refused(stack, "destroy")
+    assert len(stack.resources()) == count
+
+    exported.write_text(state)
+    stack.ok("stack", "import", "--file", str(exported))
+    eventually("the Hetzner project is empty", lambda: purge_project(stack.cloud))
+    refresh_as_advised(stack, "the same command with --refresh=false")
+    stack.ok("destroy", "--yes", "--skip-preview", "--refresh=false")
+    assert stack.resources() == []
+
+
+def _refresh_always(stack):
+    with (stack.project / "Pulumi.yaml").open("a") as project:
+        project.write("options: {refresh: always}\n")

@@ -119,6 +119,7 @@ def test_a_protected_resource_of_the_program_refuses_the_destroy(stack):
     stack.add("my data", "hcloud:index/volume:Volume", protect=True)
 
     assert "`pulumi state unprotect 'my data'`" in stack.refusal("destroy --run-program -yf")
+    assert "remove their `protect` option" in stack.refusal("destroy --run-program -yf")
     assert "`pulumi destroy --exclude-protected`" in stack.refusal()
     assert stack.refusal("destroy --exclude-protected") == ""
 
@@ -164,6 +165,16 @@ def test_a_missing_object_is_no_obstacle_before_a_refresh(stack, tmp_path, monke
     assert "no longer has the firewall" in stack.refusal("destroy --refresh=false")
 
 
+def test_a_project_without_the_cluster_refuses_the_destroy_before_its_refresh(stack):
+    wait_for_actions(stack.server.delete())
+    stack.network.delete()
+
+    assert "may belong to a different project" in stack.refusal("destroy --refresh")
+
+    stack.guard["outputs"] = {"is_gone": True}
+    assert stack.refusal("destroy --refresh=false") == ""
+
+
 def test_a_protection_that_the_program_may_remove_is_left_to_the_preview(stack):
     stack.add("data", "hcloud:index/volume:Volume", protect=True)
     assert stack.refusal("destroy --run-program") == ""
@@ -201,7 +212,7 @@ def test_the_objects_of_a_second_clusters_controllers_go_with_that_cluster(stack
 def test_a_revoked_token_names_the_option_that_uses_the_new_one(stack):
     stack.run.account = replace(stack.run.account, token="x" * 64)
 
-    assert "add --run-program" in stack.refusal()
+    assert "add --run-program --refresh=false" in stack.refusal()
 
 
 def test_a_cluster_alone_is_left_to_its_guard(stack):
