@@ -11,6 +11,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.talos import etcd
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
+from tests.support.dict_life_cycle import this_run
 from tests.support.engine_command import set_engine_command
 from tests.support.fake_cluster import address_of
 from tests.support.fake_hetzner import FakeServer
@@ -479,7 +480,9 @@ def test_the_preview_announces_that_a_node_that_is_down_may_be_restarted(
     assert "may be restarted without a drain" in cluster.messages[-1]
 
 
-def test_a_refresh_does_not_announce_the_revert_of_a_manual_change(cluster: RunningCluster) -> None:
+@pytest.mark.parametrize("has_program", [False, True])
+def test_a_refresh_does_not_announce_the_revert_of_a_manual_change(cluster, has_program):
+    this_run().has_program = has_program
     recorded = cluster.props("demo-worker-1", server_type="cx33")
     refreshed = {**recorded, "server_type": "cx43"}
 
