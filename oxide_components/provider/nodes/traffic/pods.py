@@ -47,7 +47,8 @@ class ServicePods:
         here = [pod for pod in serving if self._is_movable(pod)]
         if not here or any(node_of(pod) in peers for pod in serving):
             return None
-        if self._share_a_disk(pods):
+        if _disks(self._api, set.intersection(*map(claims_of, pods))):
+            # The pods can only move together.
             return None
         reason = f"Service {service.name} has no Ready pod on another node"
         if any(map(service.selects, self._evicted)):
@@ -56,15 +57,6 @@ class ServicePods:
             refusal = self._evict_one(here)
             return f"{reason} ({refusal.rstrip('.')})" if refusal else reason
         return reason if any(self._is_on_its_way(pod, peers) for pod in pods) else None
-
-    def _share_a_disk(self, pods: Sequence[Pod]) -> bool:
-        """Return whether all pods use a volume that only one node can mount at a time."""
-        for namespace, name in set.intersection(*map(claims_of, pods)):
-            path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
-            claim = self._api.call("GET", path)
-            if claim and not any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
-                return True
-        return False
 
     def _is_movable(self, pod: Pod) -> bool:
         # A StatefulSet's new pod has the name of the evicted one.
@@ -94,10 +86,20 @@ class ServicePods:
 
 
 def last_pods(api: KubernetesApi, node: str, service: Service) -> list[str]:
-    """Name the Ready pods of a Service if all are on this node, and other users of their PVCs."""
+    """Name the Ready pods of a Service if all are on this node, and other users of their disks."""
     serving = [pod for pod in service.pods(api) if is_serving(pod)]
     if {node_of(pod) for pod in serving} != {node}:
         return []
-    claims = {claim for pod in serving for claim in claims_of(pod)}
-    sharing = [pod for pod in pods_on(api, node) if claims & claims_of(pod)]
+    disks = _disks(api, {claim for pod in serving for claim in claims_of(pod)})
+    sharing = [pod for pod in pods_on(api, node) if disks & claims_of(pod)]
     return [qualified_name(pod) for pod in (*serving, *sharing)]
+
+
+def _disks(api: KubernetesApi, claims: set[tuple[str, str]]) -> set[tuple[str, str]]:
+    """Select the PVCs that only one node can mount at a time."""
+    disks = set()
+    for namespace, name in claims:
+        claim = api.call("GET", f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
+        if claim and not any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
+            disks.add((namespace, name))
+    return disks

@@ -7,12 +7,14 @@ import pytest
 
 from oxide_components.clients.hetzner.api import HetznerError
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError
+from oxide_components.clients.kubernetes.services import list_services
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import placement
 from oxide_components.provider.nodes.traffic import handover, targets
+from oxide_components.provider.nodes.traffic.pods import last_pods
 from tests.support.served_site import CHECK_SECONDS, PODS, ServedSite, readiness
 
 DRAIN_SECONDS = 1
@@ -48,6 +50,13 @@ def _drain(site, names="1", *, is_down=False, **settings):
         pod_placement = placement(node.api, [node.name], comes_back=True)
         node.drain(pod_placement, comes_back=True, is_down=is_down)
     return site.clock.now
+
+
+def _share_a_volume(site, mode):
+    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": {"accessModes": [mode]}}
+    site.store.add("/api/v1/namespaces/default/persistentvolumeclaims", claim)
+    for pod in site.store.named(PODS).values():
+        pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
 
 
 @pytest.mark.parametrize("policy", ["", "Cluster", "Local"])
@@ -155,11 +164,20 @@ def test_other_pods_keep_running_while_a_pdb_holds_a_last_pod(new_site):
 def test_a_last_pod_goes_together_with_the_pod_that_holds_its_volume(new_site):
     site = new_site(pods="1")
     site.add_pod("1")["metadata"]["labels"] = {"app": "jobs"}
-    for pod in site.store.named(PODS).values():
-        pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    _share_a_volume(site, "ReadWriteOnce")
 
     assert _drain(site) == DRAIN_SECONDS
     assert site.store.evicted == ["web-1", "web-2"]
+
+
+def test_a_last_pod_goes_alone_if_other_nodes_can_mount_its_volume(new_site):
+    site = new_site(pods="1")
+    site.add_pod("1")["metadata"]["labels"] = {"app": "jobs"}
+    _share_a_volume(site, "ReadWriteMany")
+    api = site.store.client()
+    (service,) = list_services(api)
+
+    assert set(last_pods(api, "1", service)) == {"default/web-1"}
 
 
 def test_a_slow_pod_leaves_time_for_the_health_check(new_site, warnings):
@@ -192,10 +210,7 @@ def test_a_short_outage_of_both_apis_does_not_end_the_wait(new_site, warnings):
 @pytest.mark.parametrize(("mode", "waits"), [("ReadWriteOnce", False), ("ReadWriteMany", True)])
 def test_replicas_that_share_a_disk_move_together(new_site, mode, waits):
     site = new_site(policy="")
-    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": {"accessModes": [mode]}}
-    site.store.add("/api/v1/namespaces/default/persistentvolumeclaims", claim)
-    for pod in site.store.named(PODS).values():
-        pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    _share_a_volume(site, mode)
 
     assert (_drain(site) > DRAIN_SECONDS) == waits
 
