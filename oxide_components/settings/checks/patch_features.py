@@ -160,7 +160,7 @@ def _disk_warnings(
 
 @only_warns
 def kubespan_warnings(config: Sequence[Document]) -> Iterator[Problem]:
-    """For a cluster whose Cilium masquerades with BPF."""
+    """For a cluster with BPF host routing, which bypasses the routing rules of KubeSpan."""
     path = "KubeSpanConfig.enabled"
     document, value = last_value(by_object(config).get(("KubeSpanConfig", ""), ()), "enabled")
     if document is None:
@@ -168,5 +168,8 @@ def kubespan_warnings(config: Sequence[Document]) -> Iterator[Problem]:
         document, value = last_value(config, path)
     if document and as_text(value) == "true":
         reason = "conflicts with Cilium's bpf.masquerade, so pods may not reach other nodes"
-        fix = "remove it; to encrypt pod traffic between nodes, set cilium.encryption"
+        fix = (
+            "remove it, and use cilium.encryption to encrypt pod traffic; or set "
+            "cilium.values.bpf.masquerade to false"
+        )
         yield document.problem(path, value, reason, fix, WARNING)

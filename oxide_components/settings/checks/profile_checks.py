@@ -124,7 +124,7 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
         profiles[0] = replace(profiles[0], patches=patches)
     for profile in profiles:
         yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
-    if known(lambda: _masquerades_with_bpf(settings), False):
+    if known(lambda: _routes_with_bpf(settings), False):
         for profile in profiles:
             yield from kubespan_warnings(documents_of(profile.patches, is_worker=profile.is_worker))
     # Last, because an invalid version ends this check.
@@ -135,9 +135,9 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
         )
 
 
-def _masquerades_with_bpf(settings: "Settings") -> bool:
-    values = merge(own_cilium_values(settings), settings.cilium.values)
-    return Agent(values).has("enable-bpf-masquerade")
+def _routes_with_bpf(settings: "Settings") -> bool:
+    agent = Agent(merge(own_cilium_values(settings), settings.cilium.values))
+    return agent.has("enable-bpf-masquerade") and not agent.has("enable-host-legacy-routing")
 
 
 def _services_patch(settings: "Settings") -> str:

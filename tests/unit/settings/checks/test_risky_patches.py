@@ -84,6 +84,8 @@ def test_a_risky_patch_gets_one_warning(settings: dict[str, Any], text: str) -> 
     "settings",
     [
         patches(KUBESPAN) | {"cilium.values": {"bpf": {"masquerade": False}}},
+        patches(KUBESPAN) | {"cilium.values": {"bpf": {"hostLegacyRouting": True}}},
+        patches(KUBESPAN) | {"cilium.encryption": "ipsec"},
         patches(KUBESPAN, {"machine": {"network": {"kubespan": DELETE}}}),
         patches(document("KubeSpanConfig", enabled=False)),
         patches(disk(BY_ID)),
