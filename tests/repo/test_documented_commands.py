@@ -1,6 +1,9 @@
 """Every documented command is run by a test or has a stated reason why not."""
 
 import re
+import subprocess
+
+import pytest
 
 from tests.support import ROOT
 from tests.support.documented_commands import NOT_RUN, RUN, documented
@@ -25,3 +28,11 @@ def test_skip_rules_match_a_documented_command_and_cite_existing_tests() -> None
         for file, test in re.findall(r"(\w+\.py)::(\w+)", reason):
             (path,) = ROOT.glob(f"tests/lab/*/{file}")
             assert f"def {test}(" in path.read_text(), reason
+
+
+@pytest.mark.parametrize(("answer", "token"), [("echo stack", "stack"), ("return 1", "shell")])
+def test_the_token_command_keeps_the_variable_if_the_stack_has_no_token(answer, token):
+    (command,) = (line for line in documented() if line.startswith("export HCLOUD_TOKEN="))
+    script = f"pulumi() {{ {answer}; }}; export HCLOUD_TOKEN=shell; {command}; echo $HCLOUD_TOKEN"
+
+    assert subprocess.check_output(["bash", "-c", script], text=True).strip() == token

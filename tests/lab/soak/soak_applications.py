@@ -273,6 +273,24 @@ def test_a_rename_with_an_alias_keeps_the_object(stack):
         stack.up()
 
 
+def test_a_renamed_chart_with_an_alias_and_its_old_name_keeps_its_objects(stack):
+    program = stack.project / "__main__.py"
+    original = program.read_text()
+    chart = '"shop-chart", name="chart", **chart, opts=inside'
+
+    def rename(old, new):
+        options = f"inside.merge(pulumi.ResourceOptions(aliases=[pulumi.Alias(name={old!r})]))"
+        renamed = f'{new!r}, name="chart", **chart, opts={options}'
+        program.write_text(original.replace(chart, renamed))
+        stack.up()
+
+    with _keeping_applications(stack):
+        rename("shop-chart", "shop-front")
+        assert any(urn.endswith("::shop-front") for urn in application_urns(stack))
+        rename("shop-front", "shop-chart")
+        program.write_text(original)
+
+
 def test_a_destroy_of_a_protected_cluster_keeps_the_applications(stack):
     stack.set("deletionProtection", True)
     stack.up()
