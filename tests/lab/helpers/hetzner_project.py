@@ -34,4 +34,6 @@ def purge_project(cloud: Client) -> bool:
                 rebuild = {"rebuild": False} if isinstance(resource, BoundServer) else {}
                 resource.change_protection(delete=False, **rebuild).wait_until_finished()
             resource.delete()
-    return not resources
+    # A deleted server is not listed, but releases its IP address only when it has stopped.
+    running = cloud.servers.actions.get_all(status=["running"])
+    return not resources and all(action.command != "delete_server" for action in running)
