@@ -3,8 +3,10 @@ package provider
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -251,5 +253,29 @@ func TestWatchEndsSoonAfterTheEngine(t *testing.T) {
 	case <-gone:
 	case <-time.After(2 * time.Second):
 		t.Error("still running 2 s after the engine went away")
+	}
+}
+
+func TestWatchWaitsForAnEngineThatIsSlowToAccept(t *testing.T) {
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(socket)
+	loopback := &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}
+	// Without a backlog, every connection after the first times out.
+	if err := errors.Join(syscall.Bind(socket, loopback), syscall.Listen(socket, 0)); err != nil {
+		t.Fatal(err)
+	}
+	bound, err := syscall.Getsockname(socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	gone := make(chan struct{})
+	go watch(fmt.Sprintf("127.0.0.1:%d", bound.(*syscall.SockaddrInet4).Port), func() { close(gone) })
+	select {
+	case <-gone:
+		t.Fatal("gave up on a living engine")
+	case <-time.After(4 * time.Second):
 	}
 }

@@ -2,6 +2,7 @@ package provider
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -14,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// How often the engine's address is tried, and how many failures in a row mean that it is gone.
+// How often the engine's address is tried, and how many refusals in a row mean that it is gone.
 const (
 	engineInterval = 400 * time.Millisecond
 	engineFailures = 3
@@ -68,9 +69,10 @@ func watch(address string, gone func()) {
 	failed := 0
 	for failed < engineFailures {
 		conn, err := net.DialTimeout("tcp", address, engineInterval)
-		if err != nil {
+		// A timeout only shows that the machine is busy.
+		if errors.Is(err, syscall.ECONNREFUSED) {
 			failed++
-		} else {
+		} else if err == nil {
 			failed = 0
 			_ = conn.Close()
 		}
