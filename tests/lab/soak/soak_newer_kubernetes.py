@@ -4,17 +4,14 @@ Kubernetes one minor version beyond the tested range. Only `make soak` builds it
 
 from collections.abc import Callable
 
-from lab.tools.catalog import upstream_tools
-from lab.tools.install import install
+from tests.lab.helpers.newer_kubernetes import install_newer_kubernetes
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 
 
 def test_a_newer_kubernetes_is_rejected_until_it_is_allowed_and_then_works(
     new_stack: Callable[..., Stack],
 ) -> None:
-    (tool,) = (tool.name for tool in upstream_tools() if tool.module.name == "newer-kubernetes")
-    install({tool})
-    version = tool.removeprefix("kubernetes-v")
+    version = install_newer_kubernetes()
     stack = new_stack("newer", controlPlanes="1", workers="1")
     stack.up()
     stack.set("kubernetesVersion", version)

@@ -14,6 +14,7 @@ from lab.instance import Lab
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from tests.lab.helpers import node_events
 from tests.lab.helpers.examples import install, virtualenv_with
+from tests.lab.helpers.newer_kubernetes import install_newer_kubernetes
 from tests.lab.helpers.packages import wheel_of_checkout
 from tests.lab.helpers.released_state import untouched_nodes
 from tests.lab.helpers.stacks import Stack, ready_rows, run_shell
@@ -23,8 +24,6 @@ from tests.support.released import WHEELS
 from tests.support.soak import SOAK
 
 NODES = ["parts-cp-1", "parts-worker-1"]
-KUBERNETES = "1.37.2" if SOAK else "1.36.8"
-"""Only a soak has a version that is newer than the default of 0.3.0."""
 
 
 @pytest.fixture(scope="module")
@@ -82,7 +81,9 @@ def test_the_preview_names_the_alias_of_a_renamed_component(
 
 def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     program = stack.project / "__main__.py"
-    new = {"talos_version": "v1.14.10", "kubernetes_version": KUBERNETES, "untested_versions": True}
+    # Only a soak has a version that is newer than the default of 0.3.0.
+    kubernetes = install_newer_kubernetes() if SOAK else "1.36.8"
+    new = {"talos_version": "v1.14.10", "kubernetes_version": kubernetes, "untested_versions": True}
     patch = '"config_patches": ["machine: {nodeLabels: {tier: control}}"]'
     text = program.read_text().replace('"identity", born', f'"identity", born | {new}')
     program.write_text(text.replace('"server_type": "cx33"', f'"server_type": "cx43", {patch}'))
@@ -92,7 +93,7 @@ def test_the_control_plane_follows_its_arguments(stack: Stack) -> None:
     nodes = stack.nodes()
     assert running_versions(stack) == dict.fromkeys(NODES, "v1.14.10")
     assert {node["status"]["nodeInfo"]["kubeletVersion"] for node in nodes.values()} == {
-        f"v{KUBERNETES}"
+        f"v{kubernetes}"
     }
     assert nodes["parts-cp-1"]["metadata"]["labels"]["tier"] == "control"
     assert stack.cloud.servers.get_by_name("parts-cp-1").server_type.name == "cx43"
