@@ -103,7 +103,7 @@ def test_the_address_of_the_web_example_outlives_its_cluster(lab: Lab, tmp_path:
     stack.ok("up", "--yes")
     address = stack.outputs()["ingressAddress"]
     assert address_of_gateway() == address
-    assert "protected" in run_shell(lab, stack.project, destroy).stdout
+    assert "has deletion protection" in run_shell(lab, stack.project, destroy).stdout
     assert len(stack.consistent_nodes()) == 2
 
     process = run_shell(lab, stack.project, f"{unprotect}\n{destroy}")
