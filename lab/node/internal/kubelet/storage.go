@@ -3,6 +3,7 @@ package kubelet
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -65,6 +66,14 @@ func (k *Kubelet) syncStorage(ctx context.Context, node *corev1.Node) error {
 
 		wanted.ResourceVersion = existing.ResourceVersion
 		_, err = nodes.Update(ctx, wanted, metav1.UpdateOptions{})
+
+		// After a restore, the driver can have the immutable ID of an earlier server. The real kubelet then unregisters
+		// the driver, and succeeds on the next attempt.
+		if apierrors.IsInvalid(err) {
+			existing.Spec.Drivers = nil
+			_, removal := nodes.Update(ctx, existing, metav1.UpdateOptions{})
+			err = errors.Join(err, removal)
+		}
 	}
 
 	if err != nil {
