@@ -1,9 +1,10 @@
 """
-Refuses a destroy before its first step, if the stack has more resources than the cluster.
+Refuses a destroy before its first step, if `DestroyGuard` would refuse it too late.
 
-`DestroyGuard` holds back only what it depends on. Before Pulumi reaches it, the program's own
-resources are deleted, or dropped from the state if they have `deleted_with`. The provider's
-`Configure` comes earlier, although older versions of Pulumi do not wait for its result.
+The guard holds back only what it depends on. Before Pulumi reaches it, the program's own resources
+are deleted, or dropped from the state if they have `deleted_with`. A refresh with another project's
+token also drops the cluster. The provider's `Configure` comes earlier, although older versions of
+Pulumi do not wait for its result.
 """
 
 import json
@@ -32,11 +33,13 @@ def check_destroy(provider_urn: str, run: Run) -> None:
     if guard is None:
         return
     # Components and providers have no provider, and their deletion loses nothing.
-    if not any(resource.get("provider") for resource in state.unguarded_by(guard["urn"])):
+    has_unguarded = any(resource.get("provider") for resource in state.unguarded_by(guard["urn"]))
+    will_refresh = _refreshes(command)
+    if not (has_unguarded or will_refresh):
         return
-    refusal = _protection_refusal(command, state, guard, run)
+    refusal = _protection_refusal(command, state, guard, run) if has_unguarded else None
     if not refusal and (props := _readable_props(guard, run)):
-        refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=_refreshes(command))
+        refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=will_refresh)
     if refusal:
         raise OxideError(with_state_advice(refusal, state, guard["urn"]))
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+import pytest
+
 from tests.lab.helpers.addons import ADDON_SETTINGS
 from tests.lab.helpers.hetzner_project import purge_project
 from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
@@ -140,10 +142,14 @@ def test_a_destroy_with_the_program_follows_its_protection_and_token(new_stack) 
     assert (stack.cloud_objects(), stack.resources()) == ({}, [])
 
 
-def test_a_refreshing_destroy_keeps_the_state_if_hetzner_lists_no_cluster(new_stack, tmp_path):
-    stack = new_stack("unlisted", controlPlanes=1, workers=0)
-    program = stack.project / "__main__.py"
-    program.write_text(program.read_text() + _PROTECTED_VOLUME.replace("True", "False"))
+@pytest.mark.parametrize("has_volume", [False, True], ids=["alone", "with-volume"])
+def test_a_refreshing_destroy_keeps_the_state_if_hetzner_lists_no_cluster(
+    new_stack, tmp_path, has_volume
+):
+    stack = new_stack("unlisted" if has_volume else "alone", controlPlanes=1, workers=0)
+    if has_volume:
+        program = stack.project / "__main__.py"
+        program.write_text(program.read_text() + _PROTECTED_VOLUME.replace("True", "False"))
     stack.up()
     _refresh_always(stack)
     count = len(stack.resources())

@@ -220,6 +220,19 @@ def test_a_cluster_alone_is_left_to_its_guard(stack):
     stack.resources.remove(stack.namespace)
 
     assert stack.refusal() == ""
+    assert stack.refusal("destroy --refresh --run-program --skip-preview") == ""
+
+
+def test_a_cluster_alone_is_not_refreshed_in_a_project_that_lacks_it(stack):
+    stack.resources.remove(stack.namespace)
+    wait_for_actions(stack.server.delete())
+    assert stack.refusal("destroy --refresh") == ""
+
+    stack.network.delete()
+    assert "may belong to a different project" in stack.refusal("destroy --refresh")
+
+    stack.guard["outputs"] = {"is_gone": True}
+    assert stack.refusal("destroy --refresh") == ""
 
 
 def test_another_clusters_guard_is_left_to_its_provider(stack):
