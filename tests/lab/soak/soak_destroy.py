@@ -169,6 +169,15 @@ def test_a_refreshing_destroy_keeps_the_state_if_hetzner_lists_no_cluster(
     assert stack.resources() == []
 
 
+def test_one_cluster_is_destroyed_in_a_project_that_always_refreshes(new_stack):
+    stack = new_stack("targeted", controlPlanes=1, workers=0)
+    stack.up()
+    _refresh_always(stack)
+
+    stack.ok(*_CLUSTER.split(), "--refresh=false", "--yes")
+    assert stack.cloud_objects() == {}
+
+
 def _refresh_always(stack):
     with (stack.project / "Pulumi.yaml").open("a") as project:
         project.write("options: {refresh: always}\n")
