@@ -288,6 +288,24 @@ def _load_with(loader: type[_Loader], text: str | bytes) -> list[Any]:
         raise YAMLError(str(error)) from None
 
 
+class _TagIgnoringLoader(_Loader):
+    pass
+
+
+def _untagged(loader: Any, _tag: str, node: yaml.Node) -> Any:
+    if isinstance(node, yaml.MappingNode):
+        return loader.construct_mapping(node)
+    return loader.construct_sequence(node) if isinstance(node, yaml.SequenceNode) else node.value
+
+
+_TagIgnoringLoader.add_multi_constructor("", _untagged)
+
+
+def load_ignoring_tags(text: str | bytes) -> list[Any]:
+    """Like `load_all`, but ignore unknown tags, as Pulumi does in a project's file."""
+    return _load_with(_TagIgnoringLoader, text)
+
+
 class _ManifestLoader(_Parser):
     """A YAML 1.1 loader like Helm's: the last duplicate key wins, and a date is a string."""
 

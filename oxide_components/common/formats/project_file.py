@@ -21,7 +21,7 @@ def find_project_file(directory: Path) -> Path | None:
 def read_project(file: Path) -> dict[str, Any]:
     """Return the file's first document, as Pulumi does."""
     try:
-        project = next(iter(go_yaml.load_all(file.read_bytes())), None)
+        project = next(iter(go_yaml.load_ignoring_tags(file.read_bytes())), None)
     except go_yaml.YAMLError as error:
         reason = " ".join(str(error).replace('"<byte string>", ', "").split())
         raise OxideError(f"{file} is not valid YAML; correct it: {reason}") from None
@@ -31,8 +31,12 @@ def read_project(file: Path) -> dict[str, Any]:
 
 
 def always_refreshes(directory: Path) -> bool:
+    """Return False for a file that Oxide cannot read, because Pulumi may accept it."""
     file = find_project_file(directory)
-    return file is not None and value_at(read_project(file), "options.refresh") == "always"
+    try:
+        return file is not None and value_at(read_project(file), "options.refresh") == "always"
+    except (OSError, OxideError):
+        return False
 
 
 def oxide_entry(project: dict[str, Any]) -> dict[str, Any] | None:

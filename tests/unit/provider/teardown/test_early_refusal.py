@@ -165,6 +165,28 @@ def test_a_missing_object_is_no_obstacle_before_a_refresh(stack, tmp_path, monke
     assert "no longer has the firewall" in stack.refusal("destroy --refresh=false")
 
 
+@pytest.mark.parametrize(
+    ("text", "refreshes"),
+    [
+        ("backend: !!python/object:pulumi.ProjectBackend {url: file://.}", False),
+        ("options: !!python/object:pulumi.ProjectOptions {refresh: always}", True),
+        ("options: {refresh: !mode always}\nplugins: !list [a]", True),
+        ("---\n[only the first document is read", False),
+    ],
+)
+def test_a_project_file_that_pulumi_accepts_stops_no_destroy(
+    stack, tmp_path, monkeypatch, text, refreshes
+):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "Pulumi.yaml").write_text(f"name: shop\n{text}\n")
+    assert stack.refusal() == ""
+
+    stack.resources.remove(stack.namespace)
+    wait_for_actions(stack.server.delete())
+    stack.network.delete()
+    assert ("different project" in stack.refusal()) == refreshes
+
+
 def test_a_project_without_the_cluster_refuses_the_destroy_before_its_refresh(stack):
     wait_for_actions(stack.server.delete())
     stack.network.delete()
