@@ -90,7 +90,7 @@ class KnowsReleases:
     incomplete_releases: pulumi.Output[Mapping[str, str] | None]
     """The last incomplete revision that any refresh has found, by release name."""
     refreshed_restores: pulumi.Output[int | None]
-    """The number of restores before the last refresh that has reached the cluster."""
+    """The number of the last restore that a refresh of the running cluster has seen."""
 
 
 def incomplete_releases(api: KubernetesApi) -> dict[str, str]:

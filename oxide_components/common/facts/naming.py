@@ -66,6 +66,8 @@ upgrade.
 """
 LABEL_KUBERNETES_ATTEMPT: Final = "oxide/kubernetes-upgrade"
 """The Hetzner label on control plane servers that holds the version of an unfinished upgrade."""
+LABEL_RESTORE: Final = "oxide/restored-at"
+"""The Hetzner label on control plane servers that holds the time of the last restore of etcd."""
 LABEL_NETWORK: Final = "network"
 """
 The Hetzner label on volumes that holds the ID of the cluster's network. The cluster's name is not

@@ -25,6 +25,7 @@ from oxide_components.provider.nodes.polling import no_server_reason, wait_for
 
 from .api_gate_props import ApiGateProps
 from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_selection
+from .restore_label import last_restore
 from .restored_objects import delete_stale_objects
 
 API_TIMEOUT = 900.0
@@ -85,7 +86,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
                 return replace(props, was_down=True)
-            props = replace(props, refreshed_restores=props.restores)
+            props = replace(props, refreshed_restores=last_restore(props))
             if incomplete := incomplete_releases(KubernetesApi(props.kubeconfig)):
                 known = props.incomplete_releases or {}
                 return replace(props, incomplete_releases={**known, **incomplete})
@@ -96,7 +97,7 @@ def _with_history(olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
     return replace(
         news,
         incomplete_releases=olds.incomplete_releases,
-        restores=(olds.restores or 0) + 1 if news.restore_from else olds.restores,
+        restores=olds.restores,
         refreshed_restores=olds.refreshed_restores,
     )
 

@@ -31,7 +31,7 @@ class ApiGateProps(Properties):
     incomplete_releases: Mapping[str, str] | None = None
     """See `KnowsReleases`. Entries stay, because removing one would change the release again."""
     restores: int | None = None
-    """The number of updates with `restore_from`, each of which may have rolled back etcd."""
+    """Only 0.12.0 set it: the number of updates with `restore_from`."""
     refreshed_restores: int | None = None
     """See `KnowsReleases`. It lags, because pods roll out only after the kubelets' restart."""
 

@@ -47,6 +47,7 @@ from oxide_components.settings.etcd_snapshots import is_copied
 
 from . import refusals
 from .bootstrap_props import BootstrapProps
+from .restore_label import label_restore
 
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for all control planes to respond, including server start and first boot."""
@@ -174,6 +175,8 @@ def _bootstrap_once(props: BootstrapProps, *, is_new: bool) -> str | None:
         if data_holder is None:
             if props.restore_from:
                 log_progress(props.urn, f"restoring etcd from {props.restore_from}")
+                if not is_new:
+                    label_restore(props)
             wait_until(
                 f"the bootstrap of {first.name}",
                 props.urn,

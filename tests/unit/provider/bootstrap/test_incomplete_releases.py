@@ -55,14 +55,3 @@ def test_an_earlier_failure_is_not_recorded(cluster: StoredObjects, engine: Engi
     engine.refresh()
 
     assert "incomplete_releases" not in engine.outputs
-
-
-def test_each_restore_is_noticed_once_by_the_next_refresh(engine):
-    for count in (1, 2):
-        engine.up({**WANTED, "restore_from": "./etcd.db"})
-        assert engine.up({**WANTED, "addons": ["csi"] * count})
-        assert engine.outputs.get("refreshed_restores", 0) == count - 1
-
-        engine.refresh()
-        engine.refresh()
-        assert engine.outputs["refreshed_restores"] == count

@@ -1,0 +1,41 @@
+"""
+Records each restore of etcd on the control planes' servers, for the next refresh.
+
+Unlike the state, a label also survives an update that fails or is killed after the restore.
+"""
+
+from contextlib import suppress
+from datetime import UTC, datetime
+
+from oxide_components.clients.hetzner.api import HetznerError, explained
+from oxide_components.common.facts.naming import LABEL_RESTORE
+from oxide_components.common.process.progress import log_warning
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.project import Project
+
+from .api_gate_props import ApiGateProps
+from .bootstrap_props import BootstrapProps
+
+
+def label_restore(props: BootstrapProps) -> None:
+    """Call it before the restore. Only warn of a failure, because the cluster is down."""
+    now = f"{datetime.now(UTC):%Y%m%d%H%M%S}"
+    try:
+        servers = Project.of(props.run, props.cluster_name).by_node(props.server_of)
+        with explained(f"label {LABEL_RESTORE}"):
+            for server in filter(None, (servers.get(node.name) for node in props.control_planes)):
+                server.update(labels={**server.labels, LABEL_RESTORE: now})
+    except HetznerError as error:
+        command = f"hcloud server add-label --overwrite {props.control_planes[0].name}"
+        fix = f"Before you refresh the stack, run `{command} {LABEL_RESTORE}={now}`"
+        log_warning(props.urn, f"this restore is not recorded: {error}. {fix}")
+
+
+def last_restore(props: ApiGateProps) -> int | None:
+    """Return the highest number of any restore that is known, or None if there was none."""
+    numbers = [props.restores, props.refreshed_restores]
+    with suppress(OxideError):
+        servers = Project.for_preview(props.run, props.cluster_name).servers()
+        times = [server.labels.get(LABEL_RESTORE, "") for server in servers]
+        numbers += [int(time) for time in times if time.isdigit()]
+    return max(filter(None, numbers), default=None)
