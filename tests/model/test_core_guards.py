@@ -11,7 +11,9 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.kubernetes import drain
 from oxide_components.commands.replace import address, targets
 from oxide_components.common.process import progress
+from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
+from oxide_components.provider.nodes.actions.removed_node import RemovedNode
 
 from . import cloud
 from .life import interrupt_at
@@ -129,6 +131,21 @@ def test_ctrl_c_while_a_removed_node_leaves_etcd_keeps_its_disk(life, monkeypatc
     assert not life.up(SINGLE).ok
 
     assert set(_actions(life)) - {"cordoned", "uncordoned"} == {"remove from etcd"}
+
+
+def test_a_repeated_removal_keeps_the_record_that_the_node_was_wiped(life, monkeypatch):
+    """Without that record, nothing rebuilds the node if it is wanted again."""
+    with monkeypatch.context() as first_run:
+        interrupt_at(life, first_run, CONTROL_PLANE, "Node object deleted")
+        assert not life.up(SINGLE).ok
+    labels = dict(life.world.server_named(CONTROL_PLANE).labels)
+    assert labels[journal.LABEL].startswith(journal.Do.REMOVE)
+    progress._interrupted.clear()
+    monkeypatch.setattr(RemovedNode, "drain_if_up", lambda _node: progress.interrupt())
+
+    assert not life.up(SINGLE).ok
+
+    assert life.world.server_named(CONTROL_PLANE).labels == labels
 
 
 def test_ctrl_c_while_a_node_leaves_the_load_balancer_prevents_its_shutdown(life, monkeypatch):
