@@ -80,9 +80,11 @@ def drain(
     *,
     comes_back: bool = False,
     stays: Callable[[Pod], bool] = lambda _pod: False,
+    evicted: Sequence[Pod] = (),
 ) -> None:
     """
-    Evict the pods of a cordoned node, and wait until their volumes are detached.
+    Evict the pods of a cordoned node, and wait until their volumes, and those of the pods that the
+    caller has already `evicted`, are detached.
 
     Pods for which `stays` returns True are not evicted. If the node is only being restarted
     (`comes_back`), pods without a controller are not evicted either. Their containers stop with the
@@ -101,15 +103,17 @@ def drain(
         pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
         pods = _remaining(api, node, pods, due)
         if moving is None:
-            volumes = api.volumes_of(pods)
-            moving = set(map(_uid, pods))
+            volumes = api.volumes_of([*evicted, *pods])
+            moving = set(map(uid_of, pods))
         # A pod that appears during the drain may have been scheduled just before the cordon, so
         # evict it too. Do this only once per owner, and not for pods that tolerate the cordon: such
         # pods, and pods that set nodeName, would return after every eviction.
-        late = [pod for pod in pods if _uid(pod) not in moving and not tolerations_of(pod, CORDON)]
-        moving.update(_uid(pod) for pod in late if _owner(pod) not in had_late_pods)
+        late = [
+            pod for pod in pods if uid_of(pod) not in moving and not tolerations_of(pod, CORDON)
+        ]
+        moving.update(uid_of(pod) for pod in late if _owner(pod) not in had_late_pods)
         had_late_pods.update(map(_owner, late))
-        return _evicted(api, [pod for pod in pods if _uid(pod) in moving])
+        return _evicted(api, [pod for pod in pods if uid_of(pod) in moving])
 
     def are_free() -> bool:
         with suppress(ApiUnavailableError):
@@ -122,7 +126,7 @@ def drain(
         wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
     except WaitTimeoutError as error:
         now = time.monotonic()
-        stuck = [pod for pod in pods if due.get(_uid(pod), inf) - KUBELET_TIMEOUT < now]
+        stuck = [pod for pod in pods if due.get(uid_of(pod), inf) - KUBELET_TIMEOUT < now]
         raise DrainTimeoutError(f"{error}. {_stuck_fix(stuck[0]) if stuck else _FIX}") from None
     if volumes:
         comes_true(are_free, VOLUME_TIMEOUT)
@@ -160,12 +164,12 @@ def _remaining(
         metadata = pod["metadata"]
         if metadata.get("deletionTimestamp"):
             grace = float(metadata.get("deletionGracePeriodSeconds") or 0)
-            due.setdefault(_uid(pod), now + grace + KUBELET_TIMEOUT)
-    overdue = {_uid(pod) for pod in pods if due.get(_uid(pod), now) < now}
+            due.setdefault(uid_of(pod), now + grace + KUBELET_TIMEOUT)
+    overdue = {uid_of(pod) for pod in pods if due.get(uid_of(pod), now) < now}
     here = api.node(node) if overdue else None
     if not overdue or (here and here.is_ready):
         return list(pods)
-    return [pod for pod in pods if _uid(pod) not in overdue]
+    return [pod for pod in pods if uid_of(pod) not in overdue]
 
 
 def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
@@ -194,20 +198,23 @@ def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | Non
 
     Return a message that lists each pod and why it is still there, or None if there are no pods.
     """
-    holding = {}
-    for pod in pods:
-        metadata = pod["metadata"]
-        reason = None
-        if not metadata.get("deletionTimestamp"):
-            stop_if_interrupted(f"evicting pod {qualified_name(pod)}")
-            reason = api.evict(metadata["namespace"], metadata["name"])
-        holding[qualified_name(pod)] = reason or _ENDING
+    holding = {qualified_name(pod): evict_pod(api, pod) or _ENDING for pod in pods}
     # List blocked pods first: they matter more than pods that are already terminating.
     ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
-    return listed([f"pod {name} ({reason.rstrip('.')})" for name, reason in ordered]) or None
+    return listed([f"pod {name} ({reason})" for name, reason in ordered]) or None
 
 
-def _uid(pod: Mapping[str, Any]) -> str:
+def evict_pod(api: KubernetesApi, pod: Pod) -> str | None:
+    """Return why the eviction was refused, or None if the pod is terminating or gone."""
+    metadata = pod["metadata"]
+    if metadata.get("deletionTimestamp"):
+        return None
+    stop_if_interrupted(f"evicting pod {qualified_name(pod)}")
+    refusal = api.evict(metadata["namespace"], metadata["name"])
+    return refusal and refusal.rstrip(".")
+
+
+def uid_of(pod: Mapping[str, Any]) -> str:
     return str(pod["metadata"].get("uid", ""))
 
 

@@ -22,9 +22,12 @@ TAINTS: Final = "oxide/taints"
 BY_OXIDE: Final = "oxide"
 """
 The value that Oxide sets for the Node label
-`node.kubernetes.io/exclude-from-external-load-balancers`. Any other value means that a user has set
-the label.
+`node.kubernetes.io/exclude-from-external-load-balancers`. If a user had set it to `false`, the
+value is `oxide-false`, so that Oxide can restore it.
 """
+
+_FALSE: Final = ("false", "False", "FALSE", "f", "F", "0")
+"""The label values that Kubernetes parses as false."""
 
 NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
 """
@@ -79,18 +82,18 @@ class KubeNode:
 
     @property
     def needs_restoring(self) -> bool:
-        """
-        Whether Oxide took the node out of service and has not fully returned it.
+        """Whether Oxide took the node out of service and has not fully returned it."""
+        return self.has_cordon_annotation or self.is_excluded_by_oxide
 
-        That is the case if the node has the `oxide/cordoned` annotation, or the label by which
-        Oxide excludes it from external load balancers.
-        """
-        return self.has_cordon_annotation or self.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE
+    @property
+    def is_excluded_by_oxide(self) -> bool:
+        value = self.labels.get(NOT_A_LOAD_BALANCER_TARGET)
+        return value in (BY_OXIDE, *(f"{BY_OXIDE}-{text}" for text in _FALSE))
 
     @property
     def is_balancer_target(self) -> bool:
         """Whether the cloud controller may add the node to the load balancers of Services."""
-        return NOT_A_LOAD_BALANCER_TARGET not in self.labels
+        return self.labels.get(NOT_A_LOAD_BALANCER_TARGET, "false") in _FALSE
 
     @property
     def is_cordoned_by_oxide(self) -> bool:

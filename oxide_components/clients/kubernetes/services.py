@@ -36,10 +36,10 @@ class Service:
         return has_labels and metadata["namespace"] == self.namespace
 
     def pods(self, api: KubernetesApi) -> list[Pod]:
-        """Unlike the EndpointSlices, this includes the pods that have no IP address yet."""
+        """Return one pod for each replica, also a Pending one, which the EndpointSlices omit."""
         selector = quote(",".join(f"{key}={value}" for key, value in self.selector.items()))
         pods = api.items(f"/api/v1/namespaces/{self.namespace}/pods?labelSelector={selector}")
-        return [pod for pod in pods if not is_finished(pod)]
+        return [pod for pod in pods if not (is_finished(pod) or _is_replaced(pod))]
 
 
 def list_services(api: KubernetesApi) -> list[Service]:
@@ -51,18 +51,22 @@ def node_of(pod: Pod) -> str:
     return str(pod["spec"].get("nodeName", ""))
 
 
-def is_terminating(pod: Pod) -> bool:
+def is_serving(pod: Pod) -> bool:
+    return ready_condition(pod).get("status") == "True" and not _is_terminating(pod)
+
+
+def is_coming(pod: Pod, now: datetime) -> bool:
+    """Return whether the replica is Ready, terminating or starting, and not long broken."""
+    since = ready_condition(pod).get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
+    limit = _LONGEST_PENDING if pod["status"].get("phase") == "Pending" else _LONGEST_START
+    return is_serving(pod) or _is_terminating(pod) or now - datetime.fromisoformat(since) < limit
+
+
+def _is_terminating(pod: Pod) -> bool:
     return "deletionTimestamp" in pod["metadata"]
 
 
-def is_serving(pod: Pod) -> bool:
-    return ready_condition(pod).get("status") == "True" and not is_terminating(pod)
-
-
-def is_starting(pod: Pod, now: datetime) -> bool:
-    """Return whether the pod is not Ready, and has not been so for long."""
-    if is_serving(pod) or is_terminating(pod):
-        return False
-    since = ready_condition(pod).get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
-    limit = _LONGEST_PENDING if pod["status"].get("phase") == "Pending" else _LONGEST_START
-    return now - datetime.fromisoformat(since) < limit
+def _is_replaced(pod: Pod) -> bool:
+    """Only a StatefulSet waits for a terminating pod before it creates the next one."""
+    owners = pod["metadata"].get("ownerReferences") or ()
+    return _is_terminating(pod) and all(owner["kind"] != "StatefulSet" for owner in owners)

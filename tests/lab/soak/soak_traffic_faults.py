@@ -1,12 +1,15 @@
 """A handover of traffic that cannot finish only delays the update."""
 
+import json
 import os
 import signal
 import time
+from datetime import datetime
 
 import pytest
 
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.provider.nodes.traffic.handover import STEP_TIMEOUT
 from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.sites import (
@@ -67,8 +70,12 @@ def test_a_load_balancer_without_a_healthy_target_is_not_awaited(stack):
 
     text = _timed_update(stack)
 
-    assert "only healthy target" not in text
-    assert "to leave its load balancers" not in text
+    assert WARNING not in text
+    pods = json.loads(stack.kubectl("get", "pods", "-l=site", "-o=json"))["items"]
+    assert [pod["spec"]["nodeName"] for pod in pods] == ["stuck-spare-1"] * 4
+    # Each eviction creates a pod. The last ones wait only until the first ones are Ready.
+    evictions = [datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) for pod in pods]
+    assert (max(evictions) - min(evictions)).total_seconds() < STEP_TIMEOUT
 
 
 def test_a_stopped_cloud_controller_causes_a_warning(stack):
@@ -97,7 +104,7 @@ def test_a_pending_replacement_causes_a_warning(stack):
         stack.kubectl("delete", "limitrange", "huge")
 
     assert WARNING in text
-    assert "after 120 s: Service default/cluster has no Ready pod on another node" in text
+    assert "after 230 s: Service default/cluster, default/local has no Ready pod" in text
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["ctrl-c", "kill"])

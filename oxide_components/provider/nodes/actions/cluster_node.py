@@ -2,11 +2,10 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from functools import partial
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
-from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode, qualified_name
+from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
 from oxide_components.errors import listed
@@ -57,15 +56,22 @@ class ClusterNode:
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
         with undo_on_failure(self.urn, name, self._include_in_services):
             if not is_down:
-                handover.await_takeover(placement.has_no_other_node)
-            timeout = self.cluster.drain_timeout
-            evict = partial(drain, self.api, name, timeout, self.urn, comes_back=comes_back)
-            if not placement.staying:
-                # The exclusion would cut these pods off, for as long as a PDB holds them here.
-                if last_pods := handover.last_local_pods():
-                    evict(stays=lambda pod: qualified_name(pod) not in last_pods)
+                handover.await_takeover(placement.stays, placement)
+            # While a PDB holds a load balancer's last pod here, the exclusion would cut it off.
+            is_held = not (placement.staying or handover.evict_last_local_pods())
+            if not (placement.staying or is_held):
                 self._exclude_from_services(handover)
-            evict(stays=placement.stays)
+            drain(
+                self.api,
+                name,
+                self.cluster.drain_timeout,
+                self.urn,
+                comes_back=comes_back,
+                stays=placement.stays,
+                evicted=handover.evicted,
+            )
+            if is_held:
+                self._exclude_from_services(handover)
         return not placement.staying
 
     def put_back(self) -> None:
@@ -93,17 +99,18 @@ class ClusterNode:
     def _exclude_from_services(self, handover: TrafficHandover) -> None:
         """The load balancers of Services would keep a cordoned node as a target."""
         targets = [node for node in self.api.list_nodes() if node.is_balancer_target]
-        is_target = any(node.name == self.name for node in targets)
-        has_ready_peer = any(node.is_ready and node.name != self.name for node in targets)
-        if is_target and has_ready_peer:
+        own = next((node for node in targets if node.name == self.name), None)
+        if own and any(node.is_ready and node is not own for node in targets):
             stop_if_interrupted(f"draining {self.name}")
-            self._set_exclusion_label(BY_OXIDE)
+            users_value = own.labels.get(NOT_A_LOAD_BALANCER_TARGET)
+            self._set_exclusion_label(f"{BY_OXIDE}-{users_value}" if users_value else BY_OXIDE)
             handover.await_target_removal()
 
     def _include_in_services(self) -> KubeNode | None:
         node = self.api.node(self.name)
-        if node and node.labels.get(NOT_A_LOAD_BALANCER_TARGET) == BY_OXIDE:
-            self._set_exclusion_label(None)
+        if node and node.is_excluded_by_oxide:
+            _, _, users_value = node.labels[NOT_A_LOAD_BALANCER_TARGET].partition("-")
+            self._set_exclusion_label(users_value or None)
         return node
 
     def _set_exclusion_label(self, value: str | None) -> None:

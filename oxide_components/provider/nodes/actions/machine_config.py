@@ -99,12 +99,12 @@ def evict(node: ManagedNode) -> None:
     Also evict pods that fit nowhere else: the taints would delete them regardless of PDBs.
     """
     stays = partial(taints.survives, taints=new_evicting_taints(node.view, node.wanted))
+    handover = TrafficHandover(node.api, node.props, node.name)
     if not node.view.is_down and Do.DRAIN not in node.view.since(Do.CORDON):
-        pod_placement = placement(node.api, [node.name], comes_back=True)
         # The node stays in the load balancers, because its other pods keep running.
-        handover = TrafficHandover(node.api, node.props, node.name)
-        handover.await_takeover(lambda pod: stays(pod) or pod_placement.has_no_other_node(pod))
-    drain(node.api, node.name, node.props.drain_timeout, node.urn, stays=stays)
+        handover.await_takeover(stays, placement(node.api, [node.name], comes_back=True))
+    timeout = node.props.drain_timeout
+    drain(node.api, node.name, timeout, node.urn, stays=stays, evicted=handover.evicted)
 
 
 def set_taints(node: ManagedNode) -> None:

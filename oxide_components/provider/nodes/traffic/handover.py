@@ -6,29 +6,29 @@ They record nothing, so the next run decides again from what it sees.
 """
 
 import threading
+import time
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.scheduling import Pod
-from oxide_components.clients.kubernetes.services import Service, list_services
+from oxide_components.clients.kubernetes.services import is_serving, list_services
 from oxide_components.common.process.progress import WaitTimeoutError, log_warning, wait_until
 from oxide_components.provider.nodes.inputs import DrainInputs
+from oxide_components.provider.nodes.rescheduling import Placement
 from oxide_components.provider.run_data.cluster_data import ClusterData
 
-from .pods import ServicePods, last_pods
+from .pods import ServicePods
 from .targets import Targets
 
-TAKEOVER_TIMEOUT: Final = 120.0
-"""Seconds for a pod to start, and again for a health check. Hetzner's default one takes 45."""
+TAKEOVER_TIMEOUT: Final = 230.0
+"""Seconds for all waits before the exclusion: a pod's start, and a health check of 45 seconds."""
 
-REMOVAL_TIMEOUT: Final = 60.0
-"""Seconds for the cloud controller to remove a target."""
+STEP_TIMEOUT: Final = 60.0
+"""Seconds for a PDB to release a last pod, and for the cloud controller to remove a target."""
 
 _PAGE: Final = "docs/upgrades.md#keeping-applications-available"
 
@@ -50,52 +50,55 @@ class TrafficHandover:
         self._cluster = cluster
         self._name = name
         self._drains = _Drains.of(cluster)
-        self._services: list[Service] = []
+        self._deadline = time.monotonic() + TAKEOVER_TIMEOUT
+        self._pods = ServicePods(api, [], [], Placement())
         self._targets: Targets | None = None
 
-    def await_takeover(self, stays: Callable[[Pod], bool]) -> None:
-        """Wait until other nodes serve. `stays` selects the pods that do not move to them."""
+    @property
+    def evicted(self) -> list[Pod]:
+        return self._pods.evicted
+
+    def await_takeover(self, stays: Callable[[Pod], bool], placement: Placement) -> None:
+        """Wait until other nodes serve. `stays` selects the pods that the drain does not evict."""
         try:
             node = self._api.node(self._name)
             if node is None or not _is_working(node) or not self._peers():
                 return
-            self._services = list_services(self._api)
+            services = list_services(self._api)
             if node.is_balancer_target:
-                self._targets = Targets(self._api, self._cluster, node, self._services)
-            movable = pods_to_move(self._api, self._name, comes_back=True, stays=stays)
-            pods = ServicePods(self._api, self._name, self._services, movable)
+                self._targets = Targets(self._api, self._cluster, node, services)
+            leaving = pods_to_move(self._api, self._name, comes_back=True, stays=stays)
+            self._pods = ServicePods(self._api, services, leaving, placement)
+            # They serve nobody, but can use up a PDB, or become Ready here during the wait.
+            self._pods.evict_spare_pods(pod for pod in leaving if not is_serving(pod))
             awaited = f"other nodes to take over from {self._name}"
-            if not self._wait(awaited, TAKEOVER_TIMEOUT, partial(self._move_pods, pods)):
-                pods.give_up()
-            self._wait(awaited, TAKEOVER_TIMEOUT, partial(self._hand_over, pods))
+            self._wait(awaited, TAKEOVER_TIMEOUT, self._hand_over)
         except ApiUnavailableError as error:
             self._warn(error)
+        if reason := self._pods.outage_reason():
+            self._warn(reason)
         self._drains.nodes.add(self._name)
 
-    def last_local_pods(self) -> set[str]:
-        """Name the pods whose load balancer has no serving target without this node."""
-        local = [service for service in self._services if service.has_balancer and service.is_local]
-        with suppress(ApiUnavailableError):
-            return {pod for service in local for pod in last_pods(self._api, self._name, service)}
-        return set()
+    def evict_last_local_pods(self) -> bool:
+        """Return whether the node's exclusion from the load balancers would now cut off no pod."""
+        timeout = min(STEP_TIMEOUT, max(0, self._deadline - time.monotonic()))
+        awaited = f"the last pods to leave {self._name}"
+        return not self._targets or self._wait(awaited, timeout, self._pods.evict_last_local_pods)
 
     def await_target_removal(self) -> None:
         if self._targets:
             awaited = f"{self._name} to leave its load balancers"
-            self._wait(awaited, REMOVAL_TIMEOUT, self._targets.still_target_reason)
+            self._wait(awaited, STEP_TIMEOUT, self._targets.still_target_reason)
 
-    def _move_pods(self, pods: ServicePods) -> str | None:
-        return pods.move_first_pods({peer.name for peer in self._peers()})
-
-    def _hand_over(self, pods: ServicePods) -> str | None:
+    def _hand_over(self) -> str | None:
         with self._drains.lock:
-            # Check the pods again, because the drain of a peer may have begun.
-            reason = self._move_pods(pods)
-            if reason is None and self._targets:
-                reason = self._targets.last_target_reason(self._peers())
-            if reason is None:
+            peers = self._peers()
+            reasons = [self._pods.move_spare_pods({peer.name for peer in peers})]
+            if self._targets:
+                reasons.append(self._targets.last_target_reason(peers))
+            if not any(reasons):
                 self._drains.nodes.add(self._name)
-            return reason
+            return "; ".join(filter(None, reasons)) or None
 
     def _peers(self) -> list[KubeNode]:
         """Return the other nodes that serve, including cordoned ones whose drain has not begun."""
@@ -117,7 +120,7 @@ class TrafficHandover:
             return False
         return True
 
-    def _warn(self, error: Exception) -> None:
+    def _warn(self, error: Exception | str) -> None:
         text = f"Requests may fail while {self._name} is drained: {error}. See {_PAGE}"
         log_warning(self._cluster.urn, text)
 

@@ -1,105 +1,103 @@
 """Keeps a Ready pod behind each Service that has replicas, also if it has no PDB."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.drain import pods_on
+from oxide_components.clients.kubernetes.drain import evict_pod, uid_of
 from oxide_components.clients.kubernetes.objects import claims_of, qualified_name
 from oxide_components.clients.kubernetes.scheduling import Pod
-from oxide_components.clients.kubernetes.services import (
-    Service,
-    is_serving,
-    is_starting,
-    is_terminating,
-    node_of,
-)
-from oxide_components.common.process.progress import stop_if_interrupted
+from oxide_components.clients.kubernetes.services import Service, is_coming, is_serving, node_of
 from oxide_components.errors import listed
+from oxide_components.provider.nodes.rescheduling import Placement
 
 
 class ServicePods:
-    """`movable` are the pods that the node's drain evicts, and that can start elsewhere."""
+    """A Service is exposed if the drain evicts a Ready pod, and none runs on the `peers`."""
 
     def __init__(
-        self, api: KubernetesApi, node: str, services: Sequence[Service], movable: Sequence[Pod]
+        self,
+        api: KubernetesApi,
+        services: Sequence[Service],
+        leaving: Sequence[Pod],
+        placement: Placement,
     ) -> None:
         self._api = api
-        self._node = node
-        self._services = [service for service in services if any(map(service.selects, movable))]
-        self._movable = set(map(qualified_name, movable))
-        self._evicted: list[Pod] = []
+        self._leaving = set(map(uid_of, leaving))
+        self._fits_no_peer = placement.has_no_other_node
+        services = [service for service in services if any(map(service.selects, leaving))]
+        self._local = [service for service in services if service.has_balancer and service.is_local]
+        # Count now: after an eviction, a Service that selects a role can briefly have two pods.
+        self._replicated = [service for service in services if len(service.pods(api)) > 1]
+        self._peers: Collection[str] = ()
+        self._exposed: dict[Service, list[Pod]] = {}
+        self._awaited: set[Service] = set()
+        self.evicted: list[Pod] = []
 
-    def move_first_pods(self, peers: Collection[str]) -> str | None:
-        """
-        Evict one pod of each Service that has several Ready pods here, and none on the `peers`.
+    def evict_spare_pods(self, pods: Iterable[Pod]) -> list[str]:
+        """Keep the last Ready pod of each exposed Service. Return the refusals."""
+        # The generator sees each eviction before it selects the next pod.
+        spare = (pod for pod in pods if not (self._fits_no_peer(pod) or self._is_last(pod)))
+        return self._evict(spare)
 
-        Return why the other pods have to wait, or None if they can follow.
-        """
-        reasons = [self._move_first_pod(service, peers) for service in self._services]
-        return listed([reason for reason in reasons if reason]) or None
+    def move_spare_pods(self, peers: Collection[str]) -> str | None:
+        """Name the exposed Services that may soon have a Ready pod on a peer."""
+        self._peers = peers
+        self._exposed = self._exposed_among(self._replicated)
+        self._awaited &= self._exposed.keys()
+        for service, pods in self._exposed.items():
+            if _share_a_disk(self._api, pods):
+                continue
+            refusals = self.evict_spare_pods(pods)
+            others = [pod for pod in pods if uid_of(pod) not in self._leaving]
+            has_successor = any(is_coming(pod, self._api.now()) for pod in others)
+            if refusals or has_successor or any(map(service.selects, self.evicted)):
+                self._awaited.add(service)
+        return _no_successor_reason(self._awaited)
 
-    def give_up(self) -> None:
-        self._services = []
+    def outage_reason(self) -> str | None:
+        """Name the exposed Services for which no wait can help."""
+        return _no_successor_reason(self._exposed.keys() - self._awaited)
 
-    def _move_first_pod(self, service: Service, peers: Collection[str]) -> str | None:
-        pods = service.pods(self._api)
-        serving = [pod for pod in pods if is_serving(pod)]
-        here = [pod for pod in serving if self._is_movable(pod)]
-        if not here or any(node_of(pod) in peers for pod in serving):
-            return None
-        if _disks(self._api, set.intersection(*map(claims_of, pods))):
-            # The pods can only move together.
-            return None
-        reason = f"Service {service.name} has no Ready pod on another node"
-        if any(map(service.selects, self._evicted)):
-            return reason
-        if len(here) > 1:
-            refusal = self._evict_one(here)
-            return f"{reason} ({refusal.rstrip('.')})" if refusal else reason
-        return reason if any(self._is_on_its_way(pod, peers) for pod in pods) else None
+    def evict_last_local_pods(self) -> str | None:
+        """Evict the pods that an exclusion would cut off, and name those that remain."""
+        exposed = self._exposed_among(self._local)
+        return listed(self._evict(pod for pods in exposed.values() for pod in pods)) or None
 
-    def _is_movable(self, pod: Pod) -> bool:
-        # A StatefulSet's new pod has the name of the evicted one.
-        return node_of(pod) == self._node and qualified_name(pod) in self._movable
+    def _exposed_among(self, services: Sequence[Service]) -> dict[Service, list[Pod]]:
+        exposed = {}
+        for service in services:
+            pods = service.pods(self._api)
+            serving = {uid_of(pod): node_of(pod) for pod in pods if is_serving(pod)}
+            if self._leaving & serving.keys() and set(serving.values()).isdisjoint(self._peers):
+                exposed[service] = pods
+        return exposed
 
-    def _evict_one(self, pods: Sequence[Pod]) -> str | None:
-        """Try each pod, because a PDB may cover only some. Return the last refusal if all stay."""
-        refusal = None
+    def _is_last(self, pod: Pod) -> bool:
+        serving = (set(map(uid_of, filter(is_serving, pods))) for pods in self._exposed.values())
+        return any(uids & self._leaving == {uid_of(pod)} for uids in serving)
+
+    def _evict(self, pods: Iterable[Pod]) -> list[str]:
+        refusals = []
         for pod in pods:
-            stop_if_interrupted(f"evicting pod {qualified_name(pod)}")
-            refusal = self._api.evict(pod["metadata"]["namespace"], pod["metadata"]["name"])
-            if refusal is None:
-                self._evicted.append(pod)
-                break
-        return refusal
-
-    def _is_on_its_way(self, pod: Pod, peers: Collection[str]) -> bool:
-        """Return whether the pod or its replacement may soon be Ready on a peer."""
-        if node_of(pod) in ("", *peers):
-            return is_starting(pod, self._api.now())
-        if is_terminating(pod):
-            # Other controllers create the replacement at once.
-            owners = pod["metadata"].get("ownerReferences") or ()
-            return any(owner["kind"] == "StatefulSet" for owner in owners)
-        # Another drain is about to evict it.
-        return node_of(pod) != self._node and is_serving(pod)
+            if uid_of(pod) not in self._leaving:
+                continue
+            if refusal := evict_pod(self._api, pod):
+                refusals.append(f"pod {qualified_name(pod)} ({refusal})")
+            else:
+                self._leaving.remove(uid_of(pod))
+                self.evicted.append(pod)
+        return refusals
 
 
-def last_pods(api: KubernetesApi, node: str, service: Service) -> list[str]:
-    """Name the Ready pods of a Service if all are on this node, and other users of their disks."""
-    serving = [pod for pod in service.pods(api) if is_serving(pod)]
-    if {node_of(pod) for pod in serving} != {node}:
-        return []
-    disks = _disks(api, {claim for pod in serving for claim in claims_of(pod)})
-    sharing = [pod for pod in pods_on(api, node) if disks & claims_of(pod)]
-    return [qualified_name(pod) for pod in (*serving, *sharing)]
+def _no_successor_reason(services: Iterable[Service]) -> str | None:
+    names = listed(sorted(service.name for service in services))
+    return f"Service {names} has no Ready pod on another node" if names else None
 
 
-def _disks(api: KubernetesApi, claims: set[tuple[str, str]]) -> set[tuple[str, str]]:
-    """Select the PVCs that only one node can mount at a time."""
-    disks = set()
-    for namespace, name in claims:
+def _share_a_disk(api: KubernetesApi, pods: Sequence[Pod]) -> bool:
+    """Return whether the pods can only move together, because one node mounts their PVC."""
+    for namespace, name in set.intersection(*map(claims_of, pods)):
         claim = api.call("GET", f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
         if claim and not any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
-            disks.add((namespace, name))
-    return disks
+            return True
+    return False

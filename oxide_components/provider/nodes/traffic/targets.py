@@ -11,7 +11,7 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.services import Service, is_serving, is_starting, node_of
+from oxide_components.clients.kubernetes.services import Service, is_serving, node_of
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME, SERVICE_LABEL
 from oxide_components.common.process.progress import log_warning
 from oxide_components.errors import OxideError, listed
@@ -90,15 +90,11 @@ class Targets:
         if selector := service.annotations.get(_NODE_SELECTOR):
             selected = {node.name for node in self._api.list_nodes(selector)}
             candidates = [peer for peer in candidates if peer.name in selected]
-        serving = candidates
         if service.is_local:
-            pods = service.pods(self._api)
-            ready = {node_of(pod) for pod in pods if is_serving(pod)}
-            starting = {node_of(pod) for pod in pods if is_starting(pod, self._api.now())}
-            candidates = [peer for peer in candidates if peer.name in ready | starting]
             # A target stays healthy for a while after its last pod has gone.
-            serving = [peer for peer in candidates if peer.name in ready]
-        served = {port for peer in serving for port in healthy_ports.get(peer.provider_id, ())}
+            ready = {node_of(pod) for pod in service.pods(self._api) if is_serving(pod)}
+            candidates = [peer for peer in candidates if peer.name in ready]
+        served = {port for peer in candidates for port in healthy_ports.get(peer.provider_id, ())}
         return bool(candidates) and not own_ports <= served
 
     def _balancers(self) -> Iterator[tuple[Service, BoundLoadBalancer]]:

@@ -6,310 +6,429 @@ from math import inf
 import pytest
 
 from oxide_components.clients.hetzner.api import HetznerError
+from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError
-from oxide_components.clients.kubernetes.services import list_services
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.inputs import DrainInputs
-from oxide_components.provider.nodes.rescheduling import placement
-from oxide_components.provider.nodes.traffic import handover, targets
-from oxide_components.provider.nodes.traffic.pods import last_pods
-from tests.support.served_site import CHECK_SECONDS, PODS, ServedSite, readiness
+from oxide_components.provider.nodes.rescheduling import Placement, placement
+from oxide_components.provider.nodes.traffic.handover import TrafficHandover
+from tests.support.served_cluster import CHECK_SECONDS, ServedCluster, readiness
+from tests.support.workload import CRASHING, PODS, READY, STARTING, Workload
 
 DRAIN_SECONDS = 1
-"""The duration of a drain without a wait."""
+"""The longest duration of a drain without a wait."""
 
-
-@pytest.fixture
-def warnings(monkeypatch):
-    texts = []
-    for module in (handover, targets):
-        monkeypatch.setattr(module, "log_warning", lambda _urn, text: texts.append(text))
-    return texts
+NO_READY_POD = "Service default/web has no Ready pod on another node"
 
 
 @pytest.fixture
 def new_site(monkeypatch):
-    return lambda nodes="12", pods="11", policy="Local": ServedSite(
-        monkeypatch, nodes, pods, policy
-    )
+    def create(nodes="12", pods="11", policy="Local", **workload):
+        cluster = ServedCluster(monkeypatch, nodes)
+        return cluster, cluster.deploy(Workload("web", pods, policy, **workload))
+
+    return create
 
 
-def _cordon(site, names, **settings):
-    cluster = DrainInputs(cluster_name="demo", **settings)
-    nodes = [ClusterNode(site.store.client(), cluster, name) for name in names]
+def _cordon(cluster, names, **settings):
+    inputs = DrainInputs(cluster_name="demo", **settings)
+    nodes = [ClusterNode(cluster.api, inputs, name) for name in names]
     for node in nodes:
         node.cordon()
     return nodes
 
 
-def _drain(site, names="1", *, is_down=False, **settings):
+def _drain(cluster, names="1", *, is_down=False, **settings):
     """Return the seconds that the drains take."""
-    for node in _cordon(site, names, **settings):
+    start = cluster.clock.now
+    for node in _cordon(cluster, names, **settings):
         pod_placement = placement(node.api, [node.name], comes_back=True)
         node.drain(pod_placement, comes_back=True, is_down=is_down)
-    return site.clock.now
+    return cluster.clock.now - start
 
 
-def _share_a_volume(site, mode):
-    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": {"accessModes": [mode]}}
-    site.store.add("/api/v1/namespaces/default/persistentvolumeclaims", claim)
-    for pod in site.store.named(PODS).values():
+def _restart_first_node(cluster):
+    _drain(cluster)
+    cluster.sleep(45)
+    (node,) = _cordon(cluster, "1")
+    node.put_back()
+
+
+def _share_a_volume(cluster, mode="ReadWriteOnce"):
+    spec = {"accessModes": [mode], "volumeName": "disk"}
+    claim = {"metadata": {"name": "data", "namespace": "default"}, "spec": spec}
+    cluster.add("/api/v1/namespaces/default/persistentvolumeclaims", claim)
+    for pod in cluster.named(PODS).values():
         pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+
+
+def _labels(cluster, node):
+    return cluster.nodes[node]["metadata"]["labels"]
 
 
 @pytest.mark.parametrize("policy", ["", "Cluster", "Local"])
 @pytest.mark.parametrize("drained", ["1", "12"])
 @pytest.mark.parametrize("replicas", [2, 3])
-def test_no_request_fails_wherever_the_replicas_run(new_site, warnings, policy, drained, replicas):
+def test_no_request_fails_wherever_the_replicas_run(new_site, policy, drained, replicas):
     for pods in combinations_with_replacement("123", replicas):
-        site = new_site("123", pods, policy)
+        cluster, web = new_site("123", pods, policy)
 
-        _drain(site, drained)
+        _drain(cluster, drained)
 
-        assert (site.failures, warnings) == ([], []), pods
-        assert {pod["spec"]["nodeName"] for pod in site.store.named(PODS).values()}.isdisjoint(
-            drained
-        )
-        assert bool(site.listings) == bool(policy)
+        assert (web.failures, cluster.warnings) == ([], []), pods
+        assert {pod["spec"]["nodeName"] for pod in cluster.named(PODS).values()}.isdisjoint(drained)
+        assert bool(cluster.listings) == bool(policy)
 
 
-def test_two_parallel_drains_do_not_rely_on_each_other(new_site):
-    site = new_site("123", pods="12", policy="")
-    first, second = _cordon(site, "12")
-    handover.TrafficHandover(first.api, first.cluster, first.name).await_takeover(
-        lambda _pod: False
-    )
-    site.clock.after(5, lambda: first.api.evict("default", "web-1"))
+@pytest.mark.parametrize("state", [READY, STARTING])
+def test_two_parallel_drains_do_not_rely_on_each_other(new_site, state):
+    cluster, web = new_site("123", pods="12", policy="", states=(state,))
+    first, second = _cordon(cluster, "12")
+    TrafficHandover(first.api, first.cluster, "1").await_takeover(lambda _pod: False, Placement())
+    cluster.clock.after(5, lambda: first.api.evict("default", "web-1"))
 
     second.drain()
 
-    assert site.store.evicted == ["web-1", "web-2"]
-    assert site.failures == []
+    assert cluster.evicted == ["web-1", "web-2"]
+    assert (web.failures, cluster.warnings) == ([], [])
 
 
 def test_a_node_stays_a_target_until_the_returned_one_is_healthy(new_site):
-    site = new_site(pods="12", policy="Cluster")
-    site.targets["2"] = False
+    """Until then, the status of the returned one is `unknown`."""
+    cluster, web = new_site(pods="12", policy="Cluster")
+    del web.targets["2"]
 
-    seconds = _drain(site)
+    seconds = _drain(cluster)
 
-    assert site.failures == []
-    assert site.targets == {"2": True}
-    assert site.listings <= seconds / 5 + 1
+    assert web.failures == []
+    assert web.targets == {"2": True}
+    assert cluster.listings <= seconds / 5 + 1
 
 
 def test_a_load_balancer_is_also_found_by_its_name(new_site):
-    site = new_site()
-    site.service["metadata"].update(uid="recreated", annotations={BALANCER_NAME: "front"})
+    cluster, web = new_site()
+    web.raw["metadata"].update(uid="recreated", annotations={BALANCER_NAME: "web-front"})
 
-    assert _drain(site) > CHECK_SECONDS
-    assert site.failures == []
+    assert _drain(cluster) > CHECK_SECONDS
+    assert web.failures == []
+
+
+def test_a_node_whose_exclusion_label_is_false_is_a_target_and_keeps_that_label(new_site):
+    cluster, web = new_site()
+    for node in "12":
+        _labels(cluster, node)[NOT_A_LOAD_BALANCER_TARGET] = "false"
+
+    _drain(cluster)
+    assert (web.targets, web.failures) == ({"2": True}, [])
+    assert cluster.api.node("1").is_excluded_by_oxide
+
+    _restart_first_node(cluster)
+    assert _labels(cluster, "1") == {NOT_A_LOAD_BALANCER_TARGET: "false"}
 
 
 def test_a_pod_that_a_pdb_protects_is_not_the_first_to_go(new_site):
-    site = new_site(policy="")
-    site.store.blocked["web-1"] = "it is the primary"
-    site.clock.after(30, site.store.blocked.clear)
+    cluster, web = new_site(policy="")
+    cluster.blocked["web-1"] = "it is the primary"
+    cluster.clock.after(30, cluster.blocked.clear)
 
-    _drain(site)
+    _drain(cluster)
 
-    assert site.store.evicted == ["web-2", "web-1"]
-    assert site.failures == []
+    assert cluster.evicted == ["web-2", "web-1"]
+    assert web.failures == []
+
+
+def test_a_spare_pod_of_one_service_stays_if_it_is_the_last_of_another(new_site):
+    cluster, _ = new_site(pods="111", policy="", start_seconds=inf)
+    for name in ("web-1", "web-2"):
+        cluster.named(PODS)[name]["metadata"]["labels"]["track"] = "stable"
+    stable = cluster.expose("stable", cluster.controllers["web"], {"track": "stable"})
+
+    seconds = _drain(cluster)
+
+    assert cluster.evicted == ["web-1", "web-3", "web-2"]
+    assert all(second >= seconds - DRAIN_SECONDS for second in stable.outages)
 
 
 def test_a_pod_without_a_controller_is_not_evicted_for_a_restart(new_site):
-    site = new_site(policy="")
-    del site.store.named(PODS)["web-1"]["metadata"]["ownerReferences"]
+    cluster, _ = new_site(policy="")
+    del cluster.named(PODS)["web-1"]["metadata"]["ownerReferences"]
 
-    _drain(site)
+    _drain(cluster)
 
-    assert site.store.evicted == ["web-2"]
+    assert cluster.evicted == ["web-2"]
 
 
 @pytest.mark.parametrize("pods", ["1", "11"])
 def test_the_last_pod_keeps_its_target_while_a_pdb_blocks_the_drain(new_site, pods):
-    site = new_site(pods=pods)
-    site.pod_seconds = inf
-    site.store.blocked["web-1"] = "the PDB needs 1 healthy pod"
+    cluster, web = new_site(pods=pods, start_seconds=inf, pdb="minAvailable")
 
     with pytest.raises(DrainTimeoutError, match="the PDB needs"):
-        _drain(site)
+        _drain(cluster)
 
-    assert site.failures == []
-
-
-def test_a_node_that_a_pdb_has_held_is_excluded_after_its_drain(new_site):
-    site = new_site(pods="1")
-    site.store.blocked["web-1"] = "the PDB needs 1 healthy pod"
-    site.clock.after(30, site.store.blocked.clear)
-
-    _drain(site)
-
-    assert NOT_A_LOAD_BALANCER_TARGET in site.node("1")["metadata"]["labels"]
+    assert web.failures == []
 
 
-def test_other_pods_keep_running_while_a_pdb_holds_a_last_pod(new_site):
-    site = new_site(pods="1")
-    site.store.blocked["web-1"] = "the PDB needs 1 healthy pod"
-    site.add_pod("1")["metadata"]["labels"] = {"app": "other"}
+@pytest.mark.parametrize("seconds", [30, 200])
+def test_a_node_that_a_pdb_has_held_is_excluded_after_its_last_pod(new_site, seconds):
+    cluster, web = new_site(pods="1")
+    cluster.blocked["web-1"] = "the PDB needs 1 healthy pod"
+    cluster.clock.after(seconds, cluster.blocked.clear)
 
-    with pytest.raises(DrainTimeoutError, match="the PDB needs"):
-        _drain(site)
+    _drain(cluster)
 
-    assert site.store.evicted == []
+    assert NOT_A_LOAD_BALANCER_TARGET in _labels(cluster, "1")
+    assert min(web.outages, default=inf) >= seconds
+
+
+def test_other_sites_keep_their_pods_while_a_pdb_briefly_holds_a_last_pod(new_site):
+    cluster, _ = new_site(pods="1")
+    other = cluster.deploy(Workload("other", "12", "Local"))
+    cluster.blocked["web-1"] = "the PDB needs 1 healthy pod"
+    cluster.clock.after(55, cluster.blocked.clear)
+
+    _drain(cluster)
+
+    assert (other.failures, cluster.warnings) == ([], [])
+
+
+def test_a_crashing_replica_does_not_hold_the_last_pod(new_site):
+    cluster, web = new_site(states=(READY, CRASHING), pdb="maxUnavailable")
+
+    _drain(cluster)
+
+    assert cluster.evicted == ["web-2", "web-1"]
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
+def test_a_primary_that_waits_for_its_replica_only_delays_the_drain(new_site):
+    cluster, _ = new_site(primary="switchover")
+
+    assert _drain(cluster) < 90
+    assert cluster.evicted == ["web-2", "web-1"]
+    (warning,) = cluster.warnings
+    assert "pod default/web-1" in warning
+
+
+@pytest.mark.parametrize("kind", ["ReplicaSet", "StatefulSet"])
+def test_a_service_that_selects_the_primary_is_not_awaited(new_site, kind):
+    cluster, _ = new_site(
+        policy="", primary="failover", has_second_service=True, kind=kind, stop_seconds=5
+    )
+
+    assert _drain(cluster) < 40
+    assert cluster.warnings == []
+
+
+@pytest.mark.parametrize("pdb", ["", "maxUnavailable"])
+def test_the_second_drain_moves_a_starting_replica_first(new_site, pdb):
+    cluster, web = new_site(pods="12", start_seconds=100, pdb=pdb)
+    _restart_first_node(cluster)
+
+    _drain(cluster, "2")
+
+    assert cluster.evicted == ["web-1", "web-3", "web-2"]
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
+@pytest.mark.parametrize(("seconds", "is_in_time"), [(180, True), (400, False)])
+def test_a_slow_pod_is_awaited_until_it_is_ready_or_oxide_warns(new_site, seconds, is_in_time):
+    cluster, web = new_site(pods="12", policy="", scheduling="spread", start_seconds=seconds)
+    _restart_first_node(cluster)
+
+    _drain(cluster, "2")
+    cluster.sleep(1)
+
+    assert bool(web.outages) == bool(cluster.warnings) == (not is_in_time)
+
+
+def test_a_pod_that_fits_no_other_node_waits_for_the_replica_on_the_returned_one(new_site):
+    cluster, web = new_site(pods="12", scheduling="pinned")
+    _restart_first_node(cluster)
+
+    _drain(cluster, "2")
+
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
+def test_grace_periods_do_not_add_up(new_site):
+    cluster, _ = new_site(pods="1", stop_seconds=550)
+    cluster.deploy(Workload("other", "1", stop_seconds=550))
+
+    assert _drain(cluster) <= 551
 
 
 def test_a_last_pod_goes_together_with_the_pod_that_holds_its_volume(new_site):
-    site = new_site(pods="1")
-    site.add_pod("1")["metadata"]["labels"] = {"app": "jobs"}
-    _share_a_volume(site, "ReadWriteOnce")
+    cluster, _ = new_site(pods="1")
+    cluster.deploy(Workload("jobs", "1"))
+    _share_a_volume(cluster)
 
-    assert _drain(site) == DRAIN_SECONDS
-    assert site.store.evicted == ["web-1", "web-2"]
-
-
-def test_a_last_pod_goes_alone_if_other_nodes_can_mount_its_volume(new_site):
-    site = new_site(pods="1")
-    site.add_pod("1")["metadata"]["labels"] = {"app": "jobs"}
-    _share_a_volume(site, "ReadWriteMany")
-    api = site.store.client()
-    (service,) = list_services(api)
-
-    assert set(last_pods(api, "1", service)) == {"default/web-1"}
+    assert _drain(cluster) <= DRAIN_SECONDS
+    assert cluster.evicted == ["web-1", "jobs-1"]
 
 
-def test_a_slow_pod_leaves_time_for_the_health_check(new_site, warnings):
-    site = new_site()
-    site.pod_seconds = 110
+def test_the_drain_waits_for_the_volume_of_a_pod_that_has_left_early(new_site):
+    cluster, _ = new_site(pods="1")
+    _share_a_volume(cluster)
+    spec = {"nodeName": "1", "source": {"persistentVolumeName": "disk"}}
+    cluster.add(ATTACHMENTS, {"metadata": {"name": "disk"}, "spec": spec})
+    cluster.clock.after(20, lambda: cluster.objects.pop(f"{ATTACHMENTS}/disk"))
 
-    _drain(site)
-
-    assert (site.failures, warnings) == ([], [])
+    assert _drain(cluster) == 20
 
 
-def test_a_short_outage_of_both_apis_does_not_end_the_wait(new_site, warnings):
+def test_a_slow_pod_leaves_time_for_the_health_check(new_site):
+    cluster, web = new_site(start_seconds=170)
+
+    _drain(cluster)
+
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
+def test_a_short_outage_of_both_apis_does_not_end_the_wait(new_site):
     def failing(function, error, start):
         def call(*arguments):
-            if start <= site.clock.now < start + 10:
+            if start <= cluster.clock.now < start + 10:
                 raise error
             return function(*arguments)
 
         return call
 
-    site = new_site()
-    site.store.before_request = failing(site.store.before_request, TimeoutError("timed out"), 5)
-    site.all = failing(site.all, HetznerError("unavailable"), 40)
+    cluster, web = new_site()
+    cluster.before_request = failing(cluster.before_request, TimeoutError("timed out"), 5)
+    cluster.all = failing(cluster.all, HetznerError("unavailable"), 40)
 
-    _drain(site)
+    _drain(cluster)
 
-    assert (site.failures, warnings) == ([], [])
+    assert (web.failures, cluster.warnings) == ([], [])
 
 
 @pytest.mark.parametrize(("mode", "waits"), [("ReadWriteOnce", False), ("ReadWriteMany", True)])
-def test_replicas_that_share_a_disk_move_together(new_site, mode, waits):
-    site = new_site(policy="")
-    _share_a_volume(site, mode)
+def test_replicas_that_share_a_disk_move_together_with_a_warning(new_site, mode, waits):
+    cluster, _ = new_site(policy="")
+    _share_a_volume(cluster, mode)
 
-    assert (_drain(site) > DRAIN_SECONDS) == waits
+    assert (_drain(cluster) > DRAIN_SECONDS) == waits
+    assert bool(cluster.warnings) != waits
 
 
 def test_a_single_node_does_not_wait(new_site):
-    site = new_site(nodes="1")
+    cluster, _ = new_site(nodes="1")
 
-    assert _drain(site) == 0
-    assert (site.listings, site.store.evicted) == (0, [])
-
-
-def test_a_single_replica_does_not_wait(new_site):
-    assert _drain(new_site(pods="1")) == DRAIN_SECONDS
+    assert _drain(cluster) == 0
+    assert (cluster.listings, cluster.evicted) == (0, [])
 
 
-def test_a_replica_that_has_long_been_broken_is_not_awaited(new_site):
-    site = new_site(pods="1")
-    site.add_pod("2", is_ready=False, age=180)
+def test_a_single_replica_neither_waits_nor_warns(new_site):
+    cluster, _ = new_site(pods="1")
 
-    assert _drain(site) == DRAIN_SECONDS
+    assert _drain(cluster) <= DRAIN_SECONDS
+    assert cluster.warnings == []
 
 
-def test_pods_that_fit_no_other_node_are_not_awaited(new_site):
-    site = new_site()
-    for pod in site.store.named(PODS).values():
-        pod["spec"]["nodeSelector"] = {"disk": "fast"}
+def test_the_terminating_predecessor_of_a_single_replica_is_no_second_one(new_site):
+    cluster, _ = new_site(pods="2", policy="", stop_seconds=100)
+    cluster.api.evict("default", "web-1")
+    cluster.sleep(30)
 
-    assert _drain(site) == DRAIN_SECONDS
+    _drain(cluster)
+
+    assert cluster.evicted == ["web-1", "web-2"]
+    assert cluster.warnings == []
+
+
+@pytest.mark.parametrize(
+    "workload", [{"pods": "12", "states": (READY, CRASHING)}, {"scheduling": "pinned"}]
+)
+def test_replicas_that_cannot_take_over_cause_a_warning_and_no_wait(new_site, workload):
+    cluster, _ = new_site(**workload)
+
+    assert _drain(cluster) <= DRAIN_SECONDS
+    (warning,) = cluster.warnings
+    assert NO_READY_POD in warning
 
 
 def test_a_node_that_is_down_does_not_wait(new_site):
-    assert _drain(new_site(), is_down=True) == DRAIN_SECONDS
+    cluster, _ = new_site()
+    assert _drain(cluster, is_down=True) <= DRAIN_SECONDS
 
-    site = new_site()
-    site.node("1")["status"] = readiness(False)
-    assert _drain(site) == DRAIN_SECONDS
+    cluster, _ = new_site()
+    cluster.nodes["1"]["status"] = readiness(False)
+    assert _drain(cluster) <= DRAIN_SECONDS
 
 
 def test_a_load_balancer_without_a_healthy_target_is_not_awaited(new_site):
-    site = new_site(pods="12")
-    site.targets = {"1": False, "2": False}
+    cluster, web = new_site(pods="12")
+    web.targets = {"1": False, "2": False}
 
-    assert _drain(site) == DRAIN_SECONDS
+    assert _drain(cluster) <= DRAIN_SECONDS
 
 
 @pytest.mark.parametrize("obstacle", ["label", "selector", "limit"])
 def test_a_node_that_cannot_become_a_target_is_not_awaited(new_site, obstacle):
-    site = new_site(pods="12")
-    del site.targets["2"]
+    cluster, web = new_site(pods="12")
+    del web.targets["2"]
     if obstacle == "label":
-        site.node("2")["metadata"]["labels"][NOT_A_LOAD_BALANCER_TARGET] = ""
+        _labels(cluster, "2")[NOT_A_LOAD_BALANCER_TARGET] = ""
     elif obstacle == "selector":
-        annotations = site.service["metadata"]["annotations"]
+        annotations = web.raw["metadata"]["annotations"]
         annotations["load-balancer.hetzner.cloud/node-selector"] = "edge=true"
     else:
-        site.max_targets = 1
+        cluster.max_targets = 1
 
-    assert _drain(site) == DRAIN_SECONDS
-
-
-@pytest.mark.parametrize(("drain_timeout", "limit"), [(600, 240), (30, 60)])
-def test_a_pod_that_never_starts_only_delays_the_drain(new_site, warnings, drain_timeout, limit):
-    site = new_site()
-    site.pod_seconds = inf
-
-    assert limit <= _drain(site, drain_timeout=drain_timeout) < limit + 5
-    assert site.store.evicted == ["web-1", "web-2"]
-    pod_warning, target_warning = warnings
-    assert "Service default/web has no Ready pod on another node" in pod_warning
-    assert "it is the only healthy target" in target_warning
+    assert _drain(cluster) <= DRAIN_SECONDS
 
 
-def test_a_broken_cloud_controller_only_delays_the_drain(new_site, warnings):
-    site = new_site(pods="12")
-    site.has_cloud_controller = False
+@pytest.mark.parametrize(("drain_timeout", "limit"), [(600, 230), (30, 30)])
+def test_a_pod_that_never_starts_only_delays_the_drain(new_site, drain_timeout, limit):
+    cluster, _ = new_site(start_seconds=inf)
 
-    assert 60 <= _drain(site) < 65
-    (warning,) = warnings
+    assert limit <= _drain(cluster, drain_timeout=drain_timeout) < limit + 5
+    assert cluster.evicted == ["web-1", "web-2"]
+    (warning,) = cluster.warnings
+    assert NO_READY_POD in warning
+
+
+def test_all_waits_together_end_within_five_minutes(new_site):
+    cluster, _ = new_site(start_seconds=inf)
+    cluster.deploy(Workload("db", "11", "Local", start_seconds=0, primary="switchover"))
+    cluster.deploy(Workload("other", "12", "Cluster"))
+    cluster.has_cloud_controller = False
+
+    assert 290 <= _drain(cluster) <= 300
+    assert len(cluster.warnings) == 3
+
+
+def test_a_broken_cloud_controller_only_delays_the_drain(new_site):
+    cluster, _ = new_site(pods="12")
+    cluster.has_cloud_controller = False
+
+    assert 60 <= _drain(cluster) < 65
+    (warning,) = cluster.warnings
     assert "the cloud controller has not removed it for Service default/web" in warning
 
 
-def test_an_error_of_hetzner_ends_the_wait(new_site, warnings):
+def test_an_error_of_hetzner_ends_the_wait(new_site):
     def refuse(*_arguments):
         raise HetznerError("rate_limit_exceeded")
 
-    site = new_site(pods="12")
-    site.all = refuse
+    cluster, _ = new_site(pods="12")
+    cluster.all = refuse
 
-    assert _drain(site) == DRAIN_SECONDS
-    assert warnings == ["1 is drained without waiting for its load balancers: rate_limit_exceeded"]
+    assert _drain(cluster) <= DRAIN_SECONDS
+    assert cluster.warnings == [
+        "1 is drained without waiting for its load balancers: rate_limit_exceeded"
+    ]
 
 
-def test_an_error_of_kubernetes_ends_the_wait(new_site, warnings):
+def test_an_error_of_kubernetes_ends_the_wait(new_site):
     def refuse(_method, path):
         if path.endswith("/services"):
             raise TimeoutError("timed out")
 
-    site = new_site()
-    site.store.before_request = refuse
+    cluster, _ = new_site()
+    cluster.before_request = refuse
 
-    assert _drain(site) == DRAIN_SECONDS
-    assert "timed out" in warnings[0]
+    assert _drain(cluster) <= DRAIN_SECONDS
+    assert "timed out" in cluster.warnings[0]

@@ -2,11 +2,14 @@
 A new NoExecute taint: Kubernetes would delete pods regardless of PDBs, so they are evicted first.
 """
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.actions import machine_config
+from oxide_components.provider.nodes.inputs import DrainInputs
 from tests.support.running_cluster import (
     LABELS,
     NodeWithConfig,
@@ -15,6 +18,8 @@ from tests.support.running_cluster import (
     taints,
     update,
 )
+from tests.support.served_cluster import ServedCluster
+from tests.support.workload import CRASHING, PODS, READY, Workload
 
 WORKER = "demo-worker-1"
 
@@ -89,3 +94,24 @@ def test_a_taint_that_the_node_has_already_needs_no_drain(cluster: RunningCluste
     update(cluster, WORKER, **_tainted(WORKER, **LABELS))
 
     assert cluster.fake.actions == [f"apply {WORKER} no-reboot"]
+
+
+@pytest.mark.parametrize("state", [READY, CRASHING])
+def test_the_handover_evicts_no_pod_that_tolerates_the_taint(monkeypatch, state):
+    served = ServedCluster(monkeypatch, "12")
+    served.deploy(Workload("db", "11", states=(READY, state)))
+    for pod in served.named(PODS).values():
+        pod["spec"]["tolerations"] = [{"key": "dedicated", "operator": "Exists"}]
+    web = served.deploy(Workload("web", "11"))
+    served.api.set_unschedulable("1", True)
+    taint = {"key": "dedicated", "effect": "NoExecute"}
+    monkeypatch.setattr(machine_config, "new_evicting_taints", lambda *_: [taint])
+    view = SimpleNamespace(is_down=False, since=lambda _action: ())
+    props = DrainInputs(cluster_name="demo")
+
+    machine_config.evict(
+        SimpleNamespace(api=served.api, name="1", urn=None, props=props, view=view, wanted=None)
+    )
+
+    assert served.evicted == ["web-1", "web-2"]
+    assert (web.failures, served.warnings) == ([], [])
