@@ -67,6 +67,6 @@ def _is_terminating(pod: Pod) -> bool:
 
 
 def _is_replaced(pod: Pod) -> bool:
-    """Only a StatefulSet waits for a terminating pod before it creates the next one."""
+    """A StatefulSet, and an operator that reuses names, waits until the old pod is gone."""
     owners = pod["metadata"].get("ownerReferences") or ()
-    return _is_terminating(pod) and all(owner["kind"] != "StatefulSet" for owner in owners)
+    return _is_terminating(pod) and any(owner["kind"] == "ReplicaSet" for owner in owners)

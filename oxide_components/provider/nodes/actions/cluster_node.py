@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
@@ -61,15 +62,8 @@ class ClusterNode:
             is_held = not (placement.staying or handover.evict_last_local_pods())
             if not (placement.staying or is_held):
                 self._exclude_from_services(handover)
-            drain(
-                self.api,
-                name,
-                self.cluster.drain_timeout,
-                self.urn,
-                comes_back=comes_back,
-                stays=placement.stays,
-                evicted=handover.evicted,
-            )
+            evict = partial(drain, self.api, name, self.cluster.drain_timeout, self.urn)
+            evict(comes_back=comes_back, stays=placement.stays, evicted=handover.pods.evicted)
             if is_held:
                 self._exclude_from_services(handover)
         return not placement.staying

@@ -104,7 +104,7 @@ def evict(node: ManagedNode) -> None:
         # The node stays in the load balancers, because its other pods keep running.
         handover.await_takeover(stays, placement(node.api, [node.name], comes_back=True))
     timeout = node.props.drain_timeout
-    drain(node.api, node.name, timeout, node.urn, stays=stays, evicted=handover.evicted)
+    drain(node.api, node.name, timeout, node.urn, stays=stays, evicted=handover.pods.evicted)
 
 
 def set_taints(node: ManagedNode) -> None:

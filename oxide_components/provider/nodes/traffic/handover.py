@@ -9,13 +9,14 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.scheduling import Pod
-from oxide_components.clients.kubernetes.services import is_serving, list_services
+from oxide_components.clients.kubernetes.services import list_services
 from oxide_components.common.process.progress import WaitTimeoutError, log_warning, wait_until
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Placement
@@ -51,31 +52,26 @@ class TrafficHandover:
         self._name = name
         self._drains = _Drains.of(cluster)
         self._deadline = time.monotonic() + TAKEOVER_TIMEOUT
-        self._pods = ServicePods(api, [], [], Placement())
+        self.pods = ServicePods(api, [], [], Placement())
+        self._serving_nodes: set[str] = set()
         self._targets: Targets | None = None
-
-    @property
-    def evicted(self) -> list[Pod]:
-        return self._pods.evicted
 
     def await_takeover(self, stays: Callable[[Pod], bool], placement: Placement) -> None:
         """Wait until other nodes serve. `stays` selects the pods that the drain does not evict."""
         try:
             node = self._api.node(self._name)
-            if node is None or not _is_working(node) or not self._peers():
+            if node is None or not node.is_ready or node.no_network_reason or not self._peers():
                 return
             services = list_services(self._api)
             if node.is_balancer_target:
                 self._targets = Targets(self._api, self._cluster, node, services)
             leaving = pods_to_move(self._api, self._name, comes_back=True, stays=stays)
-            self._pods = ServicePods(self._api, services, leaving, placement)
-            # They serve nobody, but can use up a PDB, or become Ready here during the wait.
-            self._pods.evict_spare_pods(pod for pod in leaving if not is_serving(pod))
+            self.pods = ServicePods(self._api, services, leaving, placement)
             awaited = f"other nodes to take over from {self._name}"
             self._wait(awaited, TAKEOVER_TIMEOUT, self._hand_over)
         except ApiUnavailableError as error:
             self._warn(error)
-        if reason := self._pods.outage_reason():
+        if reason := self.pods.outage_reason():
             self._warn(reason)
         self._drains.nodes.add(self._name)
 
@@ -83,7 +79,8 @@ class TrafficHandover:
         """Return whether the node's exclusion from the load balancers would now cut off no pod."""
         timeout = min(STEP_TIMEOUT, max(0, self._deadline - time.monotonic()))
         awaited = f"the last pods to leave {self._name}"
-        return not self._targets or self._wait(awaited, timeout, self._pods.evict_last_local_pods)
+        reason = partial(self.pods.evict_last_local_pods, self._serving_nodes)
+        return not self._targets or self._wait(awaited, timeout, reason)
 
     def await_target_removal(self) -> None:
         if self._targets:
@@ -93,7 +90,8 @@ class TrafficHandover:
     def _hand_over(self) -> str | None:
         with self._drains.lock:
             peers = self._peers()
-            reasons = [self._pods.move_spare_pods({peer.name for peer in peers})]
+            self._serving_nodes = {self._name, *(peer.name for peer in peers)}
+            reasons = [self.pods.move_spare_pods(self._serving_nodes)]
             if self._targets:
                 reasons.append(self._targets.last_target_reason(peers))
             if not any(reasons):
@@ -123,7 +121,3 @@ class TrafficHandover:
     def _warn(self, error: Exception | str) -> None:
         text = f"Requests may fail while {self._name} is drained: {error}. See {_PAGE}"
         log_warning(self._cluster.urn, text)
-
-
-def _is_working(node: KubeNode) -> bool:
-    return node.is_ready and node.no_network_reason is None

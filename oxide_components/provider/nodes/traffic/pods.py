@@ -1,6 +1,7 @@
 """Keeps a Ready pod behind each Service that has replicas, also if it has no PDB."""
 
 from collections.abc import Collection, Iterable, Sequence
+from functools import cached_property
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import evict_pod, uid_of
@@ -12,45 +13,31 @@ from oxide_components.provider.nodes.rescheduling import Placement
 
 
 class ServicePods:
-    """A Service is exposed if the drain evicts a Ready pod, and none runs on the `peers`."""
+    """A Service is exposed if the drain evicts a Ready pod, and none stays on a serving node."""
 
     def __init__(
-        self,
-        api: KubernetesApi,
-        services: Sequence[Service],
-        leaving: Sequence[Pod],
-        placement: Placement,
+        self, api: KubernetesApi, services: list[Service], leaving: list[Pod], placement: Placement
     ) -> None:
         self._api = api
-        self._leaving = set(map(uid_of, leaving))
+        self._services = [service for service in services if any(map(service.selects, leaving))]
+        self._leaving = {uid_of(pod): pod for pod in leaving}
         self._fits_no_peer = placement.has_no_other_node
-        services = [service for service in services if any(map(service.selects, leaving))]
-        self._local = [service for service in services if service.has_balancer and service.is_local]
-        # Count now: after an eviction, a Service that selects a role can briefly have two pods.
-        self._replicated = [service for service in services if len(service.pods(api)) > 1]
-        self._peers: Collection[str] = ()
         self._exposed: dict[Service, list[Pod]] = {}
         self._awaited: set[Service] = set()
         self.evicted: list[Pod] = []
 
-    def evict_spare_pods(self, pods: Iterable[Pod]) -> list[str]:
-        """Keep the last Ready pod of each exposed Service. Return the refusals."""
-        # The generator sees each eviction before it selects the next pod.
-        spare = (pod for pod in pods if not (self._fits_no_peer(pod) or self._is_last(pod)))
-        return self._evict(spare)
-
-    def move_spare_pods(self, peers: Collection[str]) -> str | None:
-        """Name the exposed Services that may soon have a Ready pod on a peer."""
-        self._peers = peers
-        self._exposed = self._exposed_among(self._replicated)
+    def move_spare_pods(self, nodes: Collection[str]) -> str | None:
+        """Name the exposed Services that may soon have a Ready pod on another of the `nodes`."""
+        self._exposed = self._exposed_among(self._replicated, nodes)
         self._awaited &= self._exposed.keys()
+        # A pod that is not Ready can use up a PDB, or become Ready here during the wait.
+        self._evict_spare([pod for pod in self._leaving.values() if not is_serving(pod)])
         for service, pods in self._exposed.items():
             if _share_a_disk(self._api, pods):
                 continue
-            refusals = self.evict_spare_pods(pods)
+            has_spare = self._evict_spare(pods) or any(map(service.selects, self.evicted))
             others = [pod for pod in pods if uid_of(pod) not in self._leaving]
-            has_successor = any(is_coming(pod, self._api.now()) for pod in others)
-            if refusals or has_successor or any(map(service.selects, self.evicted)):
+            if has_spare or any(is_coming(pod, self._api.now()) for pod in others):
                 self._awaited.add(service)
         return _no_successor_reason(self._awaited)
 
@@ -58,35 +45,51 @@ class ServicePods:
         """Name the exposed Services for which no wait can help."""
         return _no_successor_reason(self._exposed.keys() - self._awaited)
 
-    def evict_last_local_pods(self) -> str | None:
-        """Evict the pods that an exclusion would cut off, and name those that remain."""
-        exposed = self._exposed_among(self._local)
-        return listed(self._evict(pod for pods in exposed.values() for pod in pods)) or None
+    def evict_last_local_pods(self, nodes: Collection[str]) -> str | None:
+        """Evict the pods that an exclusion would cut off, and those for which a PDB may wait."""
+        local = [service for service in self._services if service.has_balancer and service.is_local]
+        exposed = self._exposed_among(local, nodes)
+        held = []
+        for pod in list(self._leaving.values()) if exposed else ():
+            is_last = any(service.selects(pod) for service in exposed)
+            # The pods of other `Local` Services get requests until the exclusion.
+            may_go = is_last or not any(service.selects(pod) for service in local)
+            if may_go and not self._evict(pod) and is_last:
+                held.append(qualified_name(pod))
+        return f"pod {listed(held)} keeps the node in all load balancers" if held else None
 
-    def _exposed_among(self, services: Sequence[Service]) -> dict[Service, list[Pod]]:
+    @cached_property
+    def _replicated(self) -> list[Service]:
+        """Count once: after an eviction, a Service for a primary can briefly have two pods."""
+        return [service for service in self._services if len(service.pods(self._api)) > 1]
+
+    def _exposed_among(
+        self, services: list[Service], nodes: Collection[str]
+    ) -> dict[Service, list[Pod]]:
         exposed = {}
         for service in services:
             pods = service.pods(self._api)
-            serving = {uid_of(pod): node_of(pod) for pod in pods if is_serving(pod)}
-            if self._leaving & serving.keys() and set(serving.values()).isdisjoint(self._peers):
+            serving = [pod for pod in pods if is_serving(pod)]
+            staying = [node_of(pod) for pod in serving if uid_of(pod) not in self._leaving]
+            if len(staying) < len(serving) and set(staying).isdisjoint(nodes):
                 exposed[service] = pods
         return exposed
 
-    def _is_last(self, pod: Pod) -> bool:
-        serving = (set(map(uid_of, filter(is_serving, pods))) for pods in self._exposed.values())
-        return any(uids & self._leaving == {uid_of(pod)} for uids in serving)
+    def _evict_spare(self, pods: list[Pod]) -> bool:
+        """Return whether a PDB holds a pod that could go."""
+        # The filter sees each eviction before it selects the next pod.
+        return False in [self._evict(pod) for pod in pods if self._is_spare(pod)]
 
-    def _evict(self, pods: Iterable[Pod]) -> list[str]:
-        refusals = []
-        for pod in pods:
-            if uid_of(pod) not in self._leaving:
-                continue
-            if refusal := evict_pod(self._api, pod):
-                refusals.append(f"pod {qualified_name(pod)} ({refusal})")
-            else:
-                self._leaving.remove(uid_of(pod))
-                self.evicted.append(pod)
-        return refusals
+    def _is_spare(self, pod: Pod) -> bool:
+        if uid_of(pod) not in self._leaving or self._fits_no_peer(pod):
+            return False
+        serving = (set(map(uid_of, filter(is_serving, pods))) for pods in self._exposed.values())
+        return all(uids & self._leaving.keys() != {uid_of(pod)} for uids in serving)
+
+    def _evict(self, pod: Pod) -> bool:
+        if is_accepted := evict_pod(self._api, pod) is None:
+            self.evicted.append(self._leaving.pop(uid_of(pod)))
+        return is_accepted
 
 
 def _no_successor_reason(services: Iterable[Service]) -> str | None:

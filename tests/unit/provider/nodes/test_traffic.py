@@ -155,8 +155,7 @@ def test_a_pod_without_a_controller_is_not_evicted_for_a_restart(new_site):
     cluster, _ = new_site(policy="")
     del cluster.named(PODS)["web-1"]["metadata"]["ownerReferences"]
 
-    _drain(cluster)
-
+    assert _drain(cluster) <= DRAIN_SECONDS
     assert cluster.evicted == ["web-2"]
 
 
@@ -202,13 +201,53 @@ def test_a_crashing_replica_does_not_hold_the_last_pod(new_site):
     assert (web.failures, cluster.warnings) == ([], [])
 
 
-def test_a_primary_that_waits_for_its_replica_only_delays_the_drain(new_site):
+def test_the_replica_for_which_a_primary_waits_leaves_before_the_exclusion(new_site):
     cluster, _ = new_site(primary="switchover")
+    other = cluster.deploy(Workload("other", "12", "Local"))
 
-    assert _drain(cluster) < 90
-    assert cluster.evicted == ["web-2", "web-1"]
+    assert _drain(cluster) < 30
+    assert cluster.evicted == ["web-2", "web-1", "other-1"]
+    assert (other.failures, cluster.warnings) == ([], [])
+
+
+def test_a_last_pod_that_waits_for_another_local_site_only_delays_the_drain(new_site):
+    def refusal(_pod):
+        return None if "other-1" in cluster.evicted else "the PDB waits for other-1"
+
+    cluster, _ = new_site(pods="1")
+    cluster.deploy(Workload("other", "12", "Local"))
+    cluster.controllers["web"].refusal = refusal
+
+    assert 60 <= _drain(cluster) < 70
     (warning,) = cluster.warnings
     assert "pod default/web-1" in warning
+
+
+def test_last_pods_use_a_shared_pdb_in_the_order_of_a_plain_drain(monkeypatch):
+    def refusal(_pod):
+        pods = (pod for controller in controllers for pod in controller.replicas)
+        return None if all(pod.is_serving for pod in pods) else "the PDB needs 2 healthy pods"
+
+    cluster = ServedCluster(monkeypatch, "12")
+    cluster.deploy(Workload("api", "1"))
+    cluster.deploy(Workload("front", "1", "Local", scheduling="pinned"))
+    controllers = cluster.controllers.values()
+    for controller in controllers:
+        controller.refusal = refusal
+
+    assert _drain(cluster) < 30
+    assert cluster.evicted == ["api-1", "front-1"]
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "StrimziPodSet"])
+def test_a_resumed_drain_waits_for_the_successor_of_a_terminating_pod(new_site, kind):
+    cluster, web = new_site(kind=kind, stop_seconds=30)
+    _cordon(cluster, "1")
+    cluster.api.evict("default", "web-1")
+
+    _drain(cluster)
+
+    assert (web.failures, cluster.warnings) == ([], [])
 
 
 @pytest.mark.parametrize("kind", ["ReplicaSet", "StatefulSet"])
@@ -304,6 +343,23 @@ def test_a_short_outage_of_both_apis_does_not_end_the_wait(new_site):
     assert (web.failures, cluster.warnings) == ([], [])
 
 
+@pytest.mark.parametrize("resource", ["/default/pods", "/eviction"])
+def test_one_failed_request_for_a_pod_does_not_end_the_handover(new_site, resource):
+    def fail_once(_method, path):
+        if path.endswith(resource) and not failed:
+            failed.append(path)
+            raise TimeoutError("timed out")
+
+    failed = []
+    cluster, web = new_site(states=(READY, CRASHING))
+    cluster.before_request = fail_once
+
+    _drain(cluster)
+
+    assert failed
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
 @pytest.mark.parametrize(("mode", "waits"), [("ReadWriteOnce", False), ("ReadWriteMany", True)])
 def test_replicas_that_share_a_disk_move_together_with_a_warning(new_site, mode, waits):
     cluster, _ = new_site(policy="")
@@ -392,7 +448,9 @@ def test_a_pod_that_never_starts_only_delays_the_drain(new_site, drain_timeout, 
 
 def test_all_waits_together_end_within_five_minutes(new_site):
     cluster, _ = new_site(start_seconds=inf)
-    cluster.deploy(Workload("db", "11", "Local", start_seconds=0, primary="switchover"))
+    cluster.deploy(Workload("db", "1", "Local"))
+    cluster.blocked["db-1"] = "the PDB needs 1 healthy pod"
+    cluster.clock.after(235, cluster.blocked.clear)
     cluster.deploy(Workload("other", "12", "Cluster"))
     cluster.has_cloud_controller = False
 

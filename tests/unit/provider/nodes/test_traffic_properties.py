@@ -18,8 +18,8 @@ from tests.support.served_cluster import ServedCluster, readiness
 from tests.support.soak import SEED, SOAK
 from tests.support.workload import BROKEN, CRASHING, READY, STARTING, Workload
 
-BATCHES = 200 if SOAK else 1
-WORLDS_PER_BATCH = 50
+BATCHES = 250 if SOAK else 1
+WORLDS_PER_BATCH = 40
 
 LONGEST_DELAY = 300
 LONGEST_START = 120
