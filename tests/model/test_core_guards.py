@@ -4,6 +4,7 @@ import copy
 import threading
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.kubernetes import drain
 from oxide_components.commands.replace import address, targets
 from oxide_components.common.process import progress
+from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.actions.managed_node import ManagedNode
 from oxide_components.provider.nodes.actions.removed_node import RemovedNode
@@ -141,7 +143,7 @@ def test_a_repeated_removal_keeps_the_record_that_the_node_was_wiped(life, monke
     labels = dict(life.world.server_named(CONTROL_PLANE).labels)
     assert labels[journal.LABEL].startswith(journal.Do.REMOVE)
     progress._interrupted.clear()
-    monkeypatch.setattr(RemovedNode, "drain_if_up", lambda _node: progress.interrupt())
+    monkeypatch.setattr(RemovedNode, "drain_if_up", Mock(side_effect=OxideError("a PDB blocks it")))
 
     assert not life.up(SINGLE).ok
 
