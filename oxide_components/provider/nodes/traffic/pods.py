@@ -16,7 +16,11 @@ class ServicePods:
     """A Service is exposed if the drain evicts a Ready pod, and none stays on a serving node."""
 
     def __init__(
-        self, api: KubernetesApi, services: list[Service], leaving: list[Pod], placement: Placement
+        self,
+        api: KubernetesApi,
+        services: list[Service],
+        leaving: Sequence[Pod],
+        placement: Placement,
     ) -> None:
         self._api = api
         self._services = [service for service in services if any(map(service.selects, leaving))]
