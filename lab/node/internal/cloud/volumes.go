@@ -26,6 +26,8 @@ const (
 	topology = driver + "/location"
 	// smallest is Hetzner's smallest volume in gigabytes.
 	smallest = 10
+	// longestLabel is the length of the longest label value at Hetzner.
+	longestLabel = 63
 	// deleting keeps a PersistentVolume until its volume is gone.
 	deleting = "external-provisioner.volume.kubernetes.io/finalizer"
 
@@ -95,6 +97,10 @@ func (v *volumes) make(ctx context.Context, claim *corev1.PersistentVolumeClaim)
 		return nil
 	}
 
+	if slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteMany) || slices.Contains(claim.Spec.AccessModes, corev1.ReadOnlyMany) {
+		return errors.New("the driver supports only access from one node")
+	}
+
 	name := "pvc-" + string(claim.UID)
 	wanted := claim.Spec.Resources.Requests[corev1.ResourceStorage]
 	size := max(int((wanted.Value()+(1<<30)-1)>>30), smallest)
@@ -104,16 +110,17 @@ func (v *volumes) make(ctx context.Context, claim *corev1.PersistentVolumeClaim)
 		return err
 	}
 
-	if volume == nil {
-		labels := map[string]string{
-			"managed-by": "csi-driver", "pvc-name": claim.Name, "pvc-namespace": claim.Namespace, "pv-name": name,
-		}
-		maps.Copy(labels, extraLabels(v.env["HCLOUD_VOLUME_EXTRA_LABELS"]))
+	location, err := v.location(ctx, claim.Annotations[annotationSelectedNode])
+	if err != nil {
+		return err
+	}
 
-		location, err := v.location(ctx, claim.Annotations[annotationSelectedNode])
-		if err != nil {
-			return err
-		}
+	if volume != nil && (volume.Size < size || volume.Location.Name != location) {
+		return fmt.Errorf("volume %s already exists with another size or location", name)
+	}
+
+	if volume == nil {
+		labels := volumeLabels(claim, name, v.env["HCLOUD_VOLUME_EXTRA_LABELS"], class.Parameters["labels"])
 
 		made, _, err := v.hetzner.Volume.Create(ctx, hcloud.VolumeCreateOpts{
 			Name: name, Size: size, Location: &hcloud.Location{Name: location}, Labels: labels,
@@ -191,6 +198,22 @@ func (v *volumes) location(ctx context.Context, name string) (string, error) {
 	return node.Labels[topology], nil
 }
 
+// volumeLabels returns the labels of a new volume. A value that is too long keeps only its end, as with Hetzner's driver.
+func volumeLabels(claim *corev1.PersistentVolumeClaim, name, ofDriver, ofClass string) map[string]string {
+	labels := map[string]string{"managed-by": "csi-driver"}
+	maps.Copy(labels, extraLabels(ofDriver))
+	maps.Copy(labels, map[string]string{"pvc-name": claim.Name, "pvc-namespace": claim.Namespace, "pv-name": name})
+	maps.Copy(labels, extraLabels(ofClass))
+
+	for key, value := range labels {
+		if len(value) > longestLabel {
+			labels[key] = strings.TrimLeft(value[len(value)-longestLabel:], "-_.")
+		}
+	}
+
+	return labels
+}
+
 func extraLabels(text string) map[string]string {
 	labels := map[string]string{}
 
@@ -236,10 +259,24 @@ func (v *volumes) delete(ctx context.Context, pv *corev1.PersistentVolume) error
 		return err
 	}
 
-	if volume != nil {
-		if volume.Server != nil {
-			// Its attachment goes first.
+	attachments, err := v.kubernetes.StorageV1().VolumeAttachments().List(ctx, metav1.ListOptions{})
+	if err != nil {
+		return err
+	}
+
+	for _, attachment := range attachments.Items {
+		if source := attachment.Spec.Source.PersistentVolumeName; source != nil && *source == pv.Name {
+			// The provisioner waits for the attacher.
 			return nil
+		}
+	}
+
+	if volume != nil {
+		// The driver takes the volume from any server, even from one that has mounted it.
+		if volume.Server != nil {
+			if err := await(ctx, v.hetzner)(v.hetzner.Volume.Detach(ctx, volume)); err != nil {
+				return err
+			}
 		}
 
 		if _, err := v.hetzner.Volume.Delete(ctx, volume); err != nil {
