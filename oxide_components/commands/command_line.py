@@ -83,7 +83,8 @@ def command_line() -> Parser:
 
     inspecting = (_access, _checks, _verify, _plan, _config, _secrets)
     helping = (_docs, _schema, _completion)
-    for declare in (_new, _init, *inspecting, _firewall, _recover, _replace, _move_in, *helping):
+    repairing = (_firewall, _recover, _replace, _reconnect)
+    for declare in (_new, _init, *inspecting, *repairing, _move_in, *helping):
         declare(add)
     return parser
 
@@ -295,6 +296,31 @@ def _replace(add: _Add) -> None:
         replace.add_argument(flag, action="store_true", help=meaning)
 
 
+def _reconnect(add: _Add) -> None:
+    reconnect = add(
+        "reconnect",
+        "give each PVC its volume again after a restore",
+        "Detaches volumes from the wrong servers, and reserves volumes for the PVCs that the "
+        "snapshot lacks. Never deletes a volume. If the command is interrupted, run it again.",
+        cluster=True,
+    )
+    reconnect.add_argument(
+        "volume",
+        metavar="VOLUME",
+        nargs="*",
+        type=_volume_id,
+        help="ID of a volume that its PVC should get, even in place of another one",
+    )
+    reconnect.add_argument(
+        "--after-restore",
+        action="store_true",
+        help="first delete Nodes without a server, and restart Cilium and the workers' kubelets",
+    )
+    reconnect.add_argument(
+        "--yes", action="store_true", help="ask nothing, and exchange only the named volumes"
+    )
+
+
 def _move_in(add: _Add) -> None:
     move_in = add(
         "move-in",
@@ -348,6 +374,12 @@ def _check_names(text: str) -> list[Check]:
     if unknown := [name for name in text.split(",") if name not in list(Check)]:
         raise argparse.ArgumentTypeError(f"no check is named {unknown[0]}; use {', '.join(Check)}")
     return list(map(Check, text.split(",")))
+
+
+def _volume_id(text: str) -> str:
+    if text.isascii() and text.isdigit():
+        return text
+    raise argparse.ArgumentTypeError(f"{text} is not a volume ID, as in `hcloud volume list`")
 
 
 def _address(text: str) -> str:

@@ -10,7 +10,8 @@ from oxide_components.errors import listed
 from .findings.blocked_addresses import with_blocked_addresses
 from .findings.cluster import findings, verdict
 from .findings.finding import Finding, Severity
-from .findings.mismatches.check import check_mismatches
+from .findings.mismatches.check import Mismatches, check_mismatches
+from .findings.mismatches.unbound import PAGE as VOLUMES_PAGE
 from .findings.production import PAGE, Gap, production_gaps, state_backend
 from .output.streams import print_json
 from .report_blocks import Line, Styled, Tone
@@ -35,13 +36,16 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
     survey.await_starting_pods()
     mismatches = check_mismatches(survey)
-    all_findings = with_blocked_addresses(survey, findings(survey, pulumi.cluster, mismatches))
+    all_findings = findings(survey, pulumi.cluster, mismatches.findings, mismatches.before_refresh)
+    all_findings = with_blocked_addresses(survey, all_findings)
     all_findings = [finding.masked() for finding in all_findings]
     if as_json:
         print_json([asdict(finding) for finding in all_findings])
     else:
         gaps = production_gaps(survey.cluster, backend.result(), pulumi.cluster)
-        print_report([*_lines(survey, all_findings), *_gap_lines(gaps)])
+        print_report(
+            [*_lines(survey, all_findings), *unattributed_lines(mismatches), *_gap_lines(gaps)]
+        )
     return int(verdict(all_findings) != "healthy")
 
 
@@ -59,6 +63,16 @@ def _lines(survey: Survey, all_findings: Sequence[Finding]) -> Iterator[Line]:
     if unknown := [topic for topic in Topic if topic in survey.unknown]:
         title = Styled("Not checked:", Tone.WARNING, bold=True)
         yield Line(title, f" {', '.join(unknown)}.", always_wrap=True)
+
+
+def unattributed_lines(mismatches: Mismatches) -> Iterator[Line]:
+    if mismatches.unattributed:
+        yield Line(
+            Styled("Not checked:", Tone.WARNING, bold=True),
+            f" the detached volumes {listed(mismatches.unattributed)}, whose labels name no cluster "
+            f"({VOLUMES_PAGE}).",
+            always_wrap=True,
+        )
 
 
 def _gap_lines(gaps: Sequence[Gap]) -> Iterator[Line]:

@@ -46,6 +46,7 @@ def _run(args: argparse.Namespace) -> int:
         "firewall": _firewall,
         "recover": _recover,
         "replace": _replace,
+        "reconnect": _reconnect,
     }
     cluster = getattr(args, "cluster", None)
     pulumi = PulumiCli(args.stack, cluster)
@@ -144,3 +145,11 @@ def _replace(pulumi: PulumiCli, args: argparse.Namespace) -> int:
         ignore_stock=args.ignore_stock or (args.new_server and is_stock_ignored()),
     )
     return replace_nodes(pulumi, request)
+
+
+def _reconnect(pulumi: PulumiCli, args: argparse.Namespace) -> int:
+    from .reconnect.command import Request, reconnect
+
+    volumes = list(dict.fromkeys(args.volume))
+    request = Request(volumes=volumes, after_restore=args.after_restore, confirmed=args.yes)
+    return reconnect(pulumi, request)

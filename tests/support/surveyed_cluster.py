@@ -94,6 +94,7 @@ class SurveyedCluster:
         self.record("ApiGate", "api", **{key: self.outputs[key] for key in CREDENTIALS})
         (folder / "pulumi").write_text(_PULUMI)
         (folder / "pulumi").chmod(0o755)
+        (folder / "calls").touch()
         self._write_talosctl()
         monkeypatch.setenv("PATH", str(folder), prepend=":")
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
@@ -158,7 +159,17 @@ class SurveyedCluster:
     def fault(self, **fields: Any) -> None:
         assert send_request("POST", f"{self._root}/_lab/faults", fields)[0] < 300
 
+    def requests(self) -> dict[str, int]:
+        """The number of requests to Hetzner, by method and route."""
+        return dict(send_request("GET", f"{self._root}/_lab/requests")[1]["requests"])
+
     def run(self, *arguments: str) -> tuple[int, str]:
+        code, output_text, errors = self.attempt(*arguments)
+        assert errors == ""
+        return code, output_text
+
+    def attempt(self, *arguments: str) -> tuple[int, str, str]:
+        """Return the exit code, standard output and standard error."""
         secret = {"4dabf18193072939515e22adb298388d": "x"}
         outputs = {
             key: {**secret, "plaintext": json.dumps(value)}
@@ -175,9 +186,8 @@ class SurveyedCluster:
         (self._folder / "preview.json").write_text(json.dumps(self.preview))
         code = main(arguments)
         printed = self._capsys.readouterr()
-        assert printed.err == ""
-        assert "planted" not in printed.out
-        return code, printed.out
+        assert "planted" not in printed.out + printed.err
+        return code, printed.out, printed.err
 
     def status(self) -> dict[str, Any]:
         """Run `oxide status --json`, with a timeout that suits a busy test machine."""

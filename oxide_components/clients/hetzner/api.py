@@ -132,6 +132,11 @@ def cleanup_client(account: Account, timeout: float) -> Client:
     )
 
 
+def single_try_client(account: Account) -> Client:
+    """Return a Hetzner client for a request that is safe only just after a check."""
+    return _client(account, timeout=REQUEST_TIMEOUT, given_up=lambda: True)
+
+
 def _client(account: Account, **options: Any) -> Client:
     if not account.token:
         raise OxideError(account.missing_token)

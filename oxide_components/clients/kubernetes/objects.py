@@ -159,6 +159,15 @@ def ready_condition(resource: Mapping[str, Any]) -> Mapping[str, Any]:
     return next((condition for condition in conditions if condition.get("type") == "Ready"), {})
 
 
+def ephemeral_claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
+    """Return the namespace and name of each PVC that Kubernetes creates and deletes with a pod."""
+    return {
+        (pod["metadata"]["namespace"], f"{pod['metadata']['name']}-{volume['name']}")
+        for volume in pod.get("spec", {}).get("volumes") or ()
+        if "ephemeral" in volume
+    }
+
+
 def claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
     """Return the namespace and name of each PVC that a pod uses, except ephemeral ones."""
     return {

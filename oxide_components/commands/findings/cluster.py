@@ -5,7 +5,7 @@ a cluster. This module sends no requests.
 Problems that are likely causes are listed before their consequences.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -52,17 +52,27 @@ A value of None matches any value.
 
 
 def findings(
-    survey: Survey, selected: str | None = None, mismatches: Sequence[Finding] = ()
+    survey: Survey,
+    selected: str | None = None,
+    mismatches: Sequence[Finding] = (),
+    before_refresh: str | None = None,
 ) -> list[Finding]:
     """
     Return the problems and warnings of a cluster.
 
-    `selected` is the value of `--cluster`, for the suggested commands.
+    `selected` is the value of `--cluster`, for the suggested commands. `before_refresh` is a
+    command that has to precede the fixes that can refresh the stack.
     """
+
+    def postponed(*checks: Callable[[Survey], Iterable[Finding]]) -> Iterator[Finding]:
+        for finding in (finding for check in checks for finding in check(survey)):
+            step = f"first run `{before_refresh}`, then {finding.next_step}"
+            yield replace(finding, next_step=step) if before_refresh else finding
+
     cluster = survey.cluster
     configs = credentials_of(survey.cluster)
-    all_findings = [*_expiry(configs), *_rotation(cluster), *server_findings(survey)]
-    all_findings += [*load_balancer_findings(survey), *removed_pool_findings(survey)]
+    all_findings = [*_expiry(configs), *_rotation(cluster), *postponed(server_findings)]
+    all_findings += [*postponed(load_balancer_findings), *removed_pool_findings(survey)]
     # Skip these checks if credentials have expired. They would only report that nothing responds,
     # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
@@ -82,17 +92,16 @@ def findings(
             ]
     with_other_secrets = {finding.subject for finding in secret_findings(survey)}
     all_findings += [
-        finding for finding in drift_findings(survey) if finding.subject not in with_other_secrets
+        finding
+        for finding in postponed(drift_findings)
+        if finding.subject not in with_other_secrets
     ]
     all_findings += [
         *provider_id_findings(survey),
-        *volume_findings(survey),
-        # Before the advice to refresh, which would give a lost PVC an empty volume.
         *mismatches,
-        *_releases(survey),
-        *_components(survey),
+        *postponed(volume_findings, _releases, _components, _certificates),
     ]
-    all_findings += [*_certificates(survey), *_budgets(survey), *_backups(survey)]
+    all_findings += [*_budgets(survey), *_backups(survey)]
     all_findings += [
         *encryption_findings(survey),
         *firewall_findings(survey),
@@ -102,7 +111,7 @@ def findings(
         *support_findings(cluster, versions.today()),
         *csi_findings(cluster, versions.today()),
     ]
-    all_findings = with_last_update(survey, all_findings)
+    all_findings = with_last_update(survey, all_findings, before_refresh)
     if all(finding.severity == Severity.WARNING for finding in all_findings):
         all_findings += _unchecked(survey)
     return [

@@ -16,7 +16,9 @@ from .hetzner import is_unrecorded
 _MOST_DETAILS: Final = 3
 
 
-def with_last_update(survey: Survey, findings: Sequence[Finding]) -> list[Finding]:
+def with_last_update(
+    survey: Survey, findings: Sequence[Finding], before_refresh: str | None = None
+) -> list[Finding]:
     """If the last update did not finish, put that first, in place of its consequences."""
     consequences = [finding for finding in findings if isinstance(finding, Consequence)]
     update = survey.cluster.last_update
@@ -31,7 +33,8 @@ def with_last_update(survey: Survey, findings: Sequence[Finding]) -> list[Findin
         cause = "its creation has not finished"
     problem = ". ".join(filter(None, [cause, _progress(survey), _details(consequences)]))
     others = [finding for finding in findings if not isinstance(finding, Consequence)]
-    return [Finding(subject, problem, _next_step(survey)), *others]
+    step = f"first run `{before_refresh}`, then " if before_refresh else ""
+    return [Finding(subject, problem, step + _next_step(survey)), *others]
 
 
 def _cause(update: LastUpdate) -> str:

@@ -42,6 +42,7 @@ from oxide_components.common.process.progress import comes_true
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
+from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.hetzner.deletion_resource import Deletion
 from oxide_components.provider.hetzner.server_types import (
     ServerTypes,
@@ -51,6 +52,7 @@ from oxide_components.provider.hetzner.server_types import (
 
 from .applications import provider_errors, update_during_outage
 from .leftovers import remove_leftovers
+from .lost_volumes import reconnect_commands
 
 RESTART_TIMEOUT = 600.0
 """
@@ -134,6 +136,14 @@ def refresh_and_update(pulumi: PulumiCli, deployment: Mapping[str, Any], *, conf
     """Refresh what can be reached, then update the stack. Return the exit code."""
     is_reachable = wait_for_api(deployment)
     left_out = [] if is_reachable else ["--exclude", KUBERNETES_OBJECTS]
+    if is_reachable and (commands := reconnect_commands(pulumi)):
+        print(
+            "Kubernetes objects are not refreshed, because lost PVCs would get empty volumes. "
+            f"Afterwards, run {' and '.join(commands)}",
+            flush=True,
+        )
+        # The gate's refresh would record the restore as finished.
+        left_out = ["--exclude", KUBERNETES_OBJECTS, "--exclude", f"**{ApiGate.type_token}::*"]
     yes = ["--yes"] if confirmed else []
     no_preview = ["--skip-preview"] if confirmed else []
     if code := pulumi.show("refresh", *yes, *no_preview, "--clear-pending-creates", *left_out):

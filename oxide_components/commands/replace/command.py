@@ -10,7 +10,9 @@ from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout
 from oxide_components.commands.plan.preview import next_run
+from oxide_components.commands.question import confirms
 from oxide_components.commands.recovery.applications import fails_only_at_charts, provider_errors
+from oxide_components.commands.recovery.lost_volumes import reconnect_commands
 from oxide_components.commands.recovery.recover import refresh_and_update
 from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.state.stack import PulumiCli, exported
@@ -93,7 +95,7 @@ def _change_addresses(pulumi: PulumiCli, request: Request) -> int:
             f"`{replace(request, new_server=False).command()}`"
         )
     targets = replace_address.checked(pulumi, request.nodes)
-    if not _confirms(request):
+    if not (request.confirmed or confirms()):
         print("Nothing was changed.", file=sys.stderr)
         return 1
     try:
@@ -169,7 +171,7 @@ def _delete_node(target: Target) -> None:
 
 def _create_servers(pulumi: PulumiCli, rest: Request) -> None:
     deployment = exported(pulumi, "--show-secrets")
-    if provider_errors(deployment):
+    if provider_errors(deployment) or reconnect_commands(pulumi):
         code = refresh_and_update(pulumi, deployment, confirmed=rest.confirmed)
         resume = "`oxide recover`"
     else:
@@ -225,14 +227,7 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
             f"The nodes get Talos {versions} and the machine config of the last `pulumi up`. "
             "Settings that you have changed since then are not used."
         )
-    return _confirms(request)
-
-
-def _confirms(request: Request) -> bool:
-    if request.confirmed:
-        return True
-    print("Type yes to continue: ", end="", flush=True)
-    return sys.stdin.readline().strip().lower() == "yes"
+    return request.confirmed or confirms()
 
 
 def _refuse_volumes(request: Request, losses: Mapping[str, Loss]) -> None:

@@ -165,6 +165,10 @@ class RecordedCluster:
         """Return the inputs of the cluster's resources of a type. `oxide:index:` is optional."""
         return self._properties(kind, "inputs")
 
+    def results(self, kind: str) -> list[dict[str, Any]]:
+        """Like `inputs`, for the resources' outputs."""
+        return self._properties(kind, "outputs")
+
     @property
     def is_rotating(self) -> bool:
         """Whether a rotation of the CAs has started and is not complete."""

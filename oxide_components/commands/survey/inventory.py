@@ -1,38 +1,75 @@
-"""Lists volumes and load balancers in Kubernetes and at Hetzner, for `oxide diagnose`."""
+"""Lists volumes and load balancers in Kubernetes, at Hetzner and in the state."""
 
 from collections import defaultdict
 from collections.abc import Mapping
+from datetime import timedelta
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
+
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode, claims_of, qualified_name
+from oxide_components.clients.kubernetes.objects import (
+    KubeNode,
+    claims_of,
+    ephemeral_claims_of,
+    qualified_name,
+)
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.formats.paths import value_at
 from oxide_components.provider.addons.addon_guard import CSI_DRIVER
+from oxide_components.provider.hetzner.ownership import by_node
 from oxide_components.provider.hetzner.project import Project
 
 from .cluster import THOROUGH_TIMEOUT
 
 Manifest = Mapping[str, Any]
 
+PVS: Final = "/api/v1/persistentvolumes"
+
+_VOLUME: Final = "hcloud:index/volume:Volume"
+_ATTACHMENT: Final = "hcloud:index/volumeAttachment:VolumeAttachment"
+"""Its ID is that of its volume."""
+
+_LEASE_DURATION: Final = timedelta(seconds=40)
+
 
 class HetznerInventory:
     """The objects of the whole project, which the constructor fetches."""
 
     def __init__(self, cluster: RecordedCluster) -> None:
+        self._account = cluster.account
         client = hetzner_api.lookup_client(cluster.account, 3 * THOROUGH_TIMEOUT)
         project = Project(cluster.name, client)
-        self.servers = {server.id: server for server in project.all("server")}
+        # Volumes come first, so that the server of each one is listed.
         self.volumes = {str(volume.id): volume for volume in project.all("volume")}
+        self.servers = {server.id: server for server in project.all("server")}
         self.balancers = project.all("load balancer", SERVICE_LABEL)
+        owner = {cluster.name: cluster.identity.get("uid")}
+        self.nodes: dict[str, BoundServer] = by_node(
+            self.servers.values(), owner, cluster.server_ids
+        )
+        """The cluster's servers by node name."""
+
+    def reload(self, volume_id: str) -> None:
+        """Fetch one volume again, and its server unless that is known to run."""
+        client = hetzner_api.lookup_client(self._account, 3 * THOROUGH_TIMEOUT)
+        with hetzner_api.explained(f"volume {volume_id}"):
+            volume = self.volumes[volume_id] = client.volumes.get_by_id(int(volume_id))
+            server_id = volume.server.id if volume.server else None
+            known = self.servers.get(server_id or 0)
+            if (known is None or known.status == "off") and (
+                server := by_id(client.servers, server_id)
+            ):
+                self.servers[server.id] = server
 
 
 class KubernetesInventory:
-    """The constructor fetches what is compared. What only advice needs is fetched on first use."""
+    """The constructor fetches what is compared. The rest is fetched on first use."""
 
     def __init__(self, api: KubernetesApi) -> None:
         self._api = api
@@ -42,7 +79,10 @@ class KubernetesInventory:
         self.claims = {qualified_name(claim): claim for claim in claims}
         self.pvs = defaultdict[str, list[Manifest]](list)
         """The PVs of Hetzner's driver, by volume ID."""
-        for pv in api.items("/api/v1/persistentvolumes"):
+        self.reclaim_policies: dict[str, str] = {}
+        """The policy of every PV, by its name."""
+        for pv in api.items(PVS):
+            self.reclaim_policies[qualified_name(pv)] = pv["spec"]["persistentVolumeReclaimPolicy"]
             if value_at(pv, "spec.csi.driver") == CSI_DRIVER:
                 self.pvs[pv["spec"]["csi"]["volumeHandle"]].append(pv)
         self.attachments = defaultdict[str, list[Manifest]](list)
@@ -61,6 +101,12 @@ class KubernetesInventory:
         return {node.name: node for node in self._api.list_nodes()}
 
     @cached_property
+    def silent_nodes(self) -> set[str]:
+        """The nodes whose lease has expired. A restored Node still has the snapshot's status."""
+        heartbeats = self._api.heartbeats()
+        return {name for name in heartbeats if self._api.now() - heartbeats[name] > _LEASE_DURATION}
+
+    @cached_property
     def storage_classes(self) -> dict[str, Manifest]:
         """The StorageClasses of Hetzner's driver."""
         classes = self._api.items("/apis/storage.k8s.io/v1/storageclasses")
@@ -68,22 +114,48 @@ class KubernetesInventory:
         return {qualified_name(entry): entry for entry in own}
 
     @cached_property
-    def consumers(self) -> dict[str, list[str]]:
-        """The names of the pods of each PVC, by its `namespace/name`."""
-        names = defaultdict[str, list[str]](list)
+    def stateful_sets(self) -> list[dict[str, Any]]:
+        return self._api.items("/apis/apps/v1/statefulsets")
+
+    @cached_property
+    def consumers(self) -> dict[str, list[Manifest]]:
+        """The pods of each PVC, by its `namespace/name`."""
+        pods = defaultdict[str, list[Manifest]](list)
         for pod in self._api.items("/api/v1/pods"):
-            for namespace, claim in claims_of(pod):
-                names[f"{namespace}/{claim}"].append(pod["metadata"]["name"])
-        return names
+            for claim in claims_of(pod) | ephemeral_claims_of(pod):
+                pods["/".join(claim)].append(pod)
+        return pods
 
 
-def recorded_objects(cluster: RecordedCluster, kind: str) -> dict[str, Manifest]:
-    """Return the program's objects of a core kind by UID. A refresh forgets the lost ones."""
-    resources = of_type(resources_of(cluster.deployment), f"kubernetes:core/v1:{kind}")
-    manifests = (unwrapped(resource.get("outputs") or {}) for resource in resources)
-    return {value_at(manifest, "metadata.uid"): manifest for manifest in manifests}
+class StateInventory:
+    """What the program has declared. A refresh forgets the objects that the cluster has lost."""
 
+    def __init__(self, cluster: RecordedCluster) -> None:
+        self._resources = resources_of(cluster.deployment)
+        self.claims = self._by_uid("kubernetes:core/v1:PersistentVolumeClaim")
+        self.services = self._by_uid("kubernetes:core/v1:Service")
+        self.stateful_sets = self._outputs("kubernetes:apps/v1:StatefulSet")
+        self.pvs: dict[str, Manifest] = {
+            pv["spec"]["csi"]["volumeHandle"]: pv
+            for pv in self._outputs("kubernetes:core/v1:PersistentVolume")
+            if value_at(pv, "spec.csi.driver") == CSI_DRIVER
+        }
+        """The static PVs of Hetzner's driver, by volume ID."""
+        self.volume_ids = self._ids(_VOLUME)
+        self.balancer_ids = self._ids(hetzner_api.LOAD_BALANCER)
+        self.attached_volume_ids = {
+            str(resource.get("id"))
+            for resource in of_type(self._resources, _VOLUME, _ATTACHMENT)
+            if resource["type"] == _ATTACHMENT or value_at(resource, "inputs.serverId")
+        }
+        """The volumes that the program attaches, such as Talos' user volumes."""
 
-def recorded_ids(cluster: RecordedCluster, type_token: str) -> set[str]:
-    resources = of_type(resources_of(cluster.deployment), type_token)
-    return {str(resource.get("id")) for resource in resources}
+    def _outputs(self, type_token: str) -> list[Manifest]:
+        resources = of_type(self._resources, type_token)
+        return [unwrapped(resource.get("outputs") or {}) for resource in resources]
+
+    def _by_uid(self, type_token: str) -> dict[str, Manifest]:
+        return {value_at(entry, "metadata.uid"): entry for entry in self._outputs(type_token)}
+
+    def _ids(self, type_token: str) -> set[str]:
+        return {str(resource.get("id")) for resource in of_type(self._resources, type_token)}

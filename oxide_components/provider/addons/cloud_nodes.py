@@ -37,8 +37,7 @@ _PODS = (
 _READ_ITS_LOG = (
     "; find the container hcloud-cloud-controller-manager with `talosctl containers -k`, and read "
     "its log with `talosctl -n NODE logs -k ID`. A restored cluster can have an old Hetzner token. "
-    "In that case, continue with docs/restore.md#after-a-restore, where `pulumi up --refresh` "
-    "replaces the token"
+    "In that case, continue with docs/restore.md#after-a-restore, whose last step replaces the token"
 )
 
 

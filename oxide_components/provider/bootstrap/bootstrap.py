@@ -96,7 +96,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
             log_info(
                 news.urn,
                 f"etcd was restored from {news.restore_from}; {_CLEAN_UP}. Before you refresh the "
-                "stack, follow docs/restore.md#after-a-restore",
+                "stack, run `oxide reconnect --after-restore` (docs/restore.md#after-a-restore)",
             )
         return news
 

@@ -4,8 +4,11 @@ Records each restore of etcd on the control planes' servers, for the next refres
 Unlike the state, a label also survives an update that fails or is killed after the restore.
 """
 
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
+
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
 from oxide_components.common.facts.naming import LABEL_RESTORE
@@ -35,7 +38,10 @@ def last_restore(props: ApiGateProps) -> int | None:
     """Return the highest number of any restore that is known, or None if there was none."""
     numbers = [props.restores, props.refreshed_restores]
     with suppress(OxideError):
-        servers = Project.for_preview(props.run, props.cluster_name).servers()
-        times = [server.labels.get(LABEL_RESTORE, "") for server in servers]
-        numbers += [int(time) for time in times if time.isdigit()]
+        numbers += restore_numbers(Project.for_preview(props.run, props.cluster_name).servers())
     return max(filter(None, numbers), default=None)
+
+
+def restore_numbers(servers: Iterable[BoundServer]) -> list[int]:
+    times = [server.labels.get(LABEL_RESTORE, "") for server in servers]
+    return [int(time) for time in times if time.isdigit()]

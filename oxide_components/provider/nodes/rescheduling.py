@@ -12,7 +12,12 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.drain import has_controller, is_evictable, pods_on
-from oxide_components.clients.kubernetes.objects import KubeNode, claims_of, qualified_name
+from oxide_components.clients.kubernetes.objects import (
+    KubeNode,
+    claims_of,
+    ephemeral_claims_of,
+    qualified_name,
+)
 from oxide_components.clients.kubernetes.scheduling import (
     HOST,
     LOCATION,
@@ -443,12 +448,7 @@ def _local_claims(
     """Yield the PVCs whose data is on this node's disk and on no other node's."""
     used = {claim for pod in pods for claim in claims_of(pod)}
     # Exclude ephemeral PVCs: Kubernetes deletes them together with their pods.
-    ephemeral = {
-        (pod["metadata"]["namespace"], f"{pod['metadata']['name']}-{volume['name']}")
-        for pod in pods
-        for volume in pod.get("spec", {}).get("volumes") or ()
-        if "ephemeral" in volume
-    }
+    ephemeral = {claim for pod in pods for claim in ephemeral_claims_of(pod)}
     for claim in sorted(volumes.keys() - ephemeral):
         spec = volumes[claim]["spec"]
         terms = volume_terms(volumes[claim])

@@ -1,18 +1,21 @@
-"""Follows docs/restore.md and the advice of `oxide diagnose` in a shell, as a reader does."""
+"""Follows docs/restore.md in a shell, as a reader does."""
 
 import re
+import subprocess
 import sys
 from pathlib import Path
 
 from tests.lab.helpers.documented_restore import LOST, SNAPSHOT, WIPED, command_lines
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.stacks import findings_in, run_shell
+from tests.lab.helpers.stacks import findings_in, run_shell, shell_environment
 
 VERIFIED = "Snapshot verified"
 RESTORED = "etcd was restored"
 RESERVED = "a PV reserves it"
+RECONNECTED = "Nothing is left to reconnect"
 
-_REPAIR = re.compile(r"(?<!look at )`((?:hcloud|echo|talosctl|kubectl) [^`]*)`")
+_CLASS_QUESTION = "Type the one that it was created with. Enter skips it: "
+_EXCHANGE_QUESTION = re.compile(r"To give the PVC volume (\d+), type that ID. Enter skips it: $")
 
 
 class Reader:
@@ -62,48 +65,76 @@ class Reader:
             server.delete().wait_until_finished()
         self.run(command_lines(LOST)[0])
 
-    def restart_nodes(self):
-        """Steps 1 to 3 of "After a restore"."""
-        unset, kubelets, cilium, *_ = command_lines("After a restore")
-        self.run(unset)
+    def remove_setting(self):
+        """Step 1 of "After a restore"."""
+        self.run(command_lines("After a restore")[0])
         self.stack.unset("app:snapshot")
-        self._run_on("worker", kubelets)
-        workers = {server.name for server in self.servers("worker")}
-        eventually("the workers are Ready", lambda: workers <= set(self.stack.ready_nodes()))
-        self.run(cilium)
+
+    def reconnect(self, command=None, *, plain_claims=()):
+        """Step 2. Accept each exchange. Only `plain_claims` get the unencrypted StorageClass."""
+        command = command or command_lines("After a restore")[1]
+        process = subprocess.Popen(
+            ["timeout", "900", "bash", "-c", command],
+            cwd=self.stack.project,
+            env=shell_environment(self.stack.lab, self.stack.project),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        )
+        output = ""
+        with process:
+            while character := process.stdout.read(1):
+                output += character
+                if answer := _answer(output, plain_claims):
+                    print(answer, file=process.stdin, flush=True)
+                    output += f"{answer}\n"
+        print(f"$ {command}\n{output}", flush=True)
+        assert process.returncode == (RECONNECTED not in output)
+        return output
 
     def findings(self):
         return findings_in(self.attempt("bin/oxide diagnose --json").stdout)
 
-    def follow_advice(self, plain_claims=()):
-        """Step 4. Given a choice of StorageClasses, only `plain_claims` get the unencrypted one."""
-        for _ in range(4):
-            report = self.attempt(command_lines("After a restore")[3]).stdout
-            findings = re.findall(".*\n  -> .*", report.partition("Checked:")[0])
-            repairs = [self._follow(finding, plain_claims) for finding in findings]
-            if not any(repairs):
-                return
-        raise AssertionError("the advice does not end")
+    def follow_list(self, report):
+        """Do what `oxide reconnect` has left: edit the program, and delete PVCs without data."""
+        for finding in re.findall(".*\n  -> .*", report):
+            if "its Service default/site" in finding:
+                self.stack.set("app:balancer", re.search(r"annotation `\S+ (\S+)`", finding)[1])
+            elif "metadata.name" in finding:
+                self.stack.set("app:claim", re.search(r"PVC \S+/(\S+)", finding)[1])
+            elif "is not in the Hetzner project" in finding:
+                self.run(re.search("`(kubectl .* delete pvc/.*?)`", finding)[1])
+            else:
+                assert finding.startswith("warning: load balancer"), finding
 
-    def _follow(self, finding, plain_claims):
-        """Return whether the finding has a command."""
-        commands = _REPAIR.findall(finding)
-        if commands:
-            is_plain = any(claim in finding for claim in plain_claims)
-            self.run(commands[0 if is_plain else -1])
-        elif annotation := re.search(r"annotation `\S+ (\S+)`", finding):
-            self.stack.set("app:balancer", annotation[1])
-        elif "metadata.name" in finding:
-            self.stack.set("app:claim", re.search(r"PVC \S+/(\S+)", finding)[1])
-        return bool(commands)
+    def exchange_balancer(self, service, current, original):
+        (command,) = command_lines("A load balancer has lost its Service")
+        values = {
+            "NEW_ID": current.id,
+            "NAMESPACE": "default",
+            "SERVICE": service,
+            "OLD_NAME": original.name,
+        }
+        self.run(re.sub("|".join(values), lambda match: str(values[match[0]]), command))
 
     def refresh(self):
-        """Step 5."""
+        """Step 3."""
         self.stack.set("app:description", "restored")
-        assert "etcd will be restored" not in self.run(command_lines("After a restore")[4])
+        assert "etcd will be restored" not in self.run(command_lines("After a restore")[2])
 
     def _run_on(self, role, command):
         # This saves the talosconfig.
         self.stack.talosctl("config", "info")
         addresses = ",".join(server.private_net[0].ip for server in self.servers(role))
         self.run(re.sub(r"-n \S+", f"-n {addresses}", command))
+
+
+def _answer(output, plain_claims):
+    if output.endswith("Type yes to continue: "):
+        return "yes"
+    if output.endswith(_CLASS_QUESTION):
+        claim = re.findall(r"of PVC (\S+) has", output)[-1]
+        return "hcloud-volumes" if claim in plain_claims else "hcloud-volumes-encrypted"
+    exchange = _EXCHANGE_QUESTION.search(output[-100:])
+    return exchange and exchange[1]

@@ -390,18 +390,22 @@ def ready_rows(text: str) -> int:
     return len(re.findall(r"^\S+ +Ready ", text, re.MULTILINE))
 
 
+def shell_environment(lab: Lab, project: Path) -> dict[str, str]:
+    home = project.parent
+    saved = {file.name.upper(): str(file) for file in (home / ".oxide").rglob("*config")}
+    return {**lab.env(), "HOME": str(home), "PULUMI_SKIP_CONFIRMATIONS": "true", **saved}
+
+
 def run_shell(
     lab: Lab, project: Path, script: str, answer: str = ""
 ) -> subprocess.CompletedProcess[str]:
     """
     Run a shell script in the project directory, with the credentials that earlier scripts saved.
     """
-    home = project.parent
-    saved = {file.name.upper(): str(file) for file in (home / ".oxide").rglob("*config")}
     return subprocess.run(
         ["timeout", "600", "bash", "-e", "-o", "pipefail", "-c", script],
         cwd=project,
-        env={**lab.env(), "HOME": str(home), "PULUMI_SKIP_CONFIRMATIONS": "true", **saved},
+        env=shell_environment(lab, project),
         input=answer,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

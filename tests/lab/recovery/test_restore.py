@@ -26,7 +26,7 @@ from tests.lab.helpers.documented_restore import (
     run_documented,
     take_snapshot,
 )
-from tests.lab.helpers.restore_reader import VERIFIED, Reader
+from tests.lab.helpers.restore_reader import RECONNECTED, VERIFIED, Reader
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack
 from tests.support.object_storage import (
     ACCESS_KEY,
@@ -255,7 +255,8 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
 def test_the_documented_commands_after_a_restore_succeed_without_a_reboot(stack: Stack) -> None:
     before = _fingerprint(stack)
     reader = Reader(stack)
-    reader.restart_nodes()
+    reader.remove_setting()
+    assert RECONNECTED in reader.reconnect()
     reader.refresh()
 
     stack.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")

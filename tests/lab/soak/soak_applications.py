@@ -383,7 +383,7 @@ def test_a_snapshot_is_restored(stack, heading):
                 _repair(stack, "bin/oxide recover")
             else:
                 run_documented(stack, command)
-        _run(stack, command_lines("After a restore")[4])
+        _run(stack, command_lines("After a restore")[2])
 
     assert deployed_texts(stack) == ["newer"] * 3
     _assert_deploys(stack, "restored")

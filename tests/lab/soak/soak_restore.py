@@ -16,6 +16,7 @@ from tests.lab.helpers.restore_reader import RESERVED, RESTORED, Reader
 from tests.support import ROOT
 
 ENCRYPTED = "hcloud-volumes-encrypted"
+LONG_TEMPLATE = "data-of-a-monitoring-stack-with-a-rather-long-release-name"
 OLD_KUBERNETES = "1.35.4"
 CLUSTER = (ROOT / "__main__.py").read_text()
 
@@ -117,14 +118,14 @@ GITOPS_SERVICE = {
 }
 
 
-def _stateful_set(name):
+def _stateful_set(name, template="data"):
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
     claim["storageClassName"] = ENCRYPTED
     pod = {"containers": [{"name": "box", "image": "lab/box:1"}]}
     spec = {
         "selector": {"matchLabels": {"app": name}},
         "template": {"metadata": {"labels": {"app": name}}, "spec": pod},
-        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim}],
+        "volumeClaimTemplates": [{"metadata": {"name": template}, "spec": claim}],
     }
     return {
         "apiVersion": "apps/v1",
@@ -187,6 +188,11 @@ def _balancer(stack, service):
     return stack.cloud.load_balancers.get_all(label_selector=f"hcloud-ccm/service-uid={uid}")[0]
 
 
+def _exchange_balancer(reader, original):
+    current = eventually("a new load balancer", lambda: _balancer(reader.stack, "gitops"))
+    reader.exchange_balancer("gitops", current, original)
+
+
 def _applications(stack):
     return eventually("the applications run", lambda: (_volumes(stack), _addresses(stack)), 300)
 
@@ -241,8 +247,9 @@ def test_the_applications_come_back_from_an_old_snapshot(new_stack, name, headin
     if not is_composed:
         _move_volume(stack)
     _deploy_newer(stack)
-    stack.apply(_stateful_set("gitops"), _stateful_set("manual"), GITOPS_SERVICE)
+    stack.apply(_stateful_set("gitops", LONG_TEMPLATE), _stateful_set("manual"), GITOPS_SERVICE)
     applications = _applications(stack)
+    balancer = _balancer(stack, "gitops")
     assert [len(part) for part in applications] == [5, 2]
     assert reader.findings() == []
 
@@ -252,14 +259,17 @@ def test_the_applications_come_back_from_an_old_snapshot(new_stack, name, headin
     if RESTORED not in update:
         assert "unreachable" in update
         assert RESTORED in reader.run("bin/oxide recover --yes")
-    reader.restart_nodes()
+    reader.remove_setting()
     # A GitOps controller does not wait for the reader.
-    stack.apply(_stateful_set("gitops"), GITOPS_SERVICE)
-    eventually("an empty volume", lambda: _field(stack, "pvc/data-gitops-0", ".spec.volumeName"))
-    eventually("a new load balancer", lambda: _balancer(stack, "gitops"))
+    stack.apply(_stateful_set("gitops", LONG_TEMPLATE), GITOPS_SERVICE)
+    eventually(
+        "an empty volume",
+        lambda: _field(stack, f"pvc/{LONG_TEMPLATE}-gitops-0", ".spec.volumeName"),
+    )
     volume_count = len(stack.cloud.volumes.get_all())
     stack.kubectl("delete", "deployment", "deleted")
-    reader.follow_advice()
+    reader.follow_list(reader.reconnect())
+    _exchange_balancer(reader, balancer)
     reader.refresh()
     stack.apply(_stateful_set("manual"))
 
@@ -279,14 +289,18 @@ def test_a_program_gets_its_volumes_back_after_a_premature_refresh(new_stack):
     stack.set("app:claim", "encrypted")
     _deploy_newer(stack)
     applications = _applications(stack)
+    balancer = _balancer(stack, "site")
 
     reader.select_snapshot()
     reader.erase_etcd(WIPED)
     assert RESTORED in reader.run("bin/oxide recover --yes")
-    reader.restart_nodes()
+    reader.remove_setting()
+    assert "`bin/oxide reconnect --after-restore`" in reader.run("bin/oxide recover --yes")
+    assert _named(stack, "pvc") == {}
     reader.refresh()
     assert _applications(stack) != applications
-    reader.follow_advice()
+    reader.follow_list(reader.reconnect())
+    reader.exchange_balancer("site", _balancer(stack, "site"), balancer)
     assert _applications(stack) == applications
     stack.set("app:size", "20Gi")
     reader.run("pulumi up")
@@ -325,9 +339,9 @@ def test_a_new_stack_rolls_back_kubernetes_and_keeps_the_applications(new_stack)
     for command in relabelling:
         named = command.replace("prod2", stack.name).replace("prod", old.name)
         reader.run(named.replace("NETWORK", str(network.id)))
-    reader.restart_nodes()
+    reader.remove_setting()
     stack.kubectl("delete", "deployment", "deleted")
-    reader.follow_advice(plain_claims=["default/plain"])
+    reader.follow_list(reader.reconnect(plain_claims=["default/plain"]))
     _write_program(stack, CLUSTER + APPLICATIONS)
     stack.set_all({"app:newer": True, "app:balancer": balancer, "app:import": "default/release"})
     stack.set("app:claim", next(name for name in applications[0] if "encrypted" in name))
@@ -360,6 +374,7 @@ def test_any_program_restores_a_snapshot_that_is_older_than_the_addons(new_stack
     stack.up()
     stack.apply(_stateful_set("manual"), GITOPS_SERVICE)
     applications = _applications(stack)
+    balancer = _balancer(stack, "gitops")
 
     reader.select_snapshot()
     reader.erase_etcd(heading)
@@ -370,12 +385,12 @@ def test_any_program_restores_a_snapshot_that_is_older_than_the_addons(new_stack
     assert RESTORED in output
     assert "to delete" not in output
     program.write_text(CLUSTER + RENDERED_LOCALLY)
-    reader.restart_nodes()
-    assert "create its StorageClass" in str(reader.findings())
+    reader.remove_setting()
+    command = re.search("create its StorageClass, then run `(.*?)`", reader.reconnect())[1]
     reader.run(re.search("`(pulumi up .*)`", look_up("restore#a-volume-has-lost-its-pvc"))[1])
+    reader.follow_list(reader.reconnect(command))
     stack.apply(GITOPS_SERVICE)
-    eventually("a new load balancer", lambda: _balancer(stack, "gitops"))
-    reader.follow_advice()
+    _exchange_balancer(reader, balancer)
     assert RESERVED in str(reader.findings())
     reader.refresh()
     stack.apply(_stateful_set("manual"))

@@ -1,102 +1,100 @@
-"""Detects volumes that have lost their PVC, and PVs that have lost their volume."""
+"""Reports volumes that have lost their PVC, and PVs that have lost their volume."""
 
-from collections import Counter
+import shlex
 from collections.abc import Collection, Iterator
-from typing import Final
 
-from hcloud.volumes import BoundVolume
-
+from oxide_components.clients.kubernetes.drain import has_controller
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.commands.survey.inventory import recorded_ids, recorded_objects
-from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
+from oxide_components.commands.survey.inventory import KubernetesInventory
 from oxide_components.common.formats.paths import value_at
-from oxide_components.provider.teardown.verify_objects import is_test_volume
+from oxide_components.common.formats.quantities import gibibytes
+from oxide_components.errors import listed
 
-from .attachments import unmount_advice
-from .binding import PAGE, UnboundVolume, binding_advice, claim_deletion
 from .comparison import Comparison, claim_of
-
-_MAX_LABEL_LENGTH: Final = 63
+from .unbound import PAGE, UnboundVolume, saved_claim, unbound_volumes
 
 
 def claim_findings(comparison: Comparison) -> Iterator[Finding]:
-    unbound_volumes = list(_unbound_volumes(comparison))
-    candidates = Counter(unbound.claim for unbound in unbound_volumes)
-    for unbound in unbound_volumes:
-        volume = unbound.volume
-        step = unmount_advice(comparison, volume) or binding_advice(comparison.kubernetes, unbound)
-        if candidates[unbound.claim] > 1 and not unbound.reservation:
-            # With two PVs, Kubernetes could bind the wrong one.
-            step = (
-                "several volumes were created for this PVC. Unless this one has the data that it "
-                f"needs, run `hcloud volume remove-label {volume.id} pvc-name`, which keeps the "
-                f"volume. Then run `oxide diagnose` again ({PAGE})"
-            )
+    volumes = unbound_volumes(comparison)
+    for unbound in volumes:
         # Only a warning, because the volume may have been kept on purpose.
-        yield Finding(
-            f"volume {volume.id}", _description(comparison, unbound), step, Severity.WARNING
+        step = f"{_next_step(unbound)} ({PAGE})"
+        yield Finding(f"volume {unbound.id}", unbound.description, step, Severity.WARNING)
+    yield from _deleted_volumes(comparison, {unbound.claim for unbound in volumes})
+
+
+def binding_obstacle(unbound: UnboundVolume) -> str | None:
+    """Return what the user has to do before `oxide reconnect` can bind the volume."""
+    kubernetes = unbound.comparison.kubernetes
+    command = f"`oxide reconnect {unbound.id}`"
+    if unbound.claim is None:
+        return (
+            "its label may have only the end of the PVC's name, and no PVC or StatefulSet shows "
+            f"the whole name. Deploy the application, then run {command}"
         )
-    yield from _deleted_volumes(comparison, candidates)
-
-
-def _unbound_volumes(comparison: Comparison) -> Iterator[UnboundVolume]:
-    claims = comparison.kubernetes.claims
-    by_labels = {_as_labelled(name): name for name in claims}
-    recorded = recorded_objects(comparison.cluster, "PersistentVolumeClaim")
-    for volume in _provisioned_volumes(comparison):
-        pvs = comparison.kubernetes.pvs.get(str(volume.id), [])
-        if not all(claim_of(pv) and value_at(pv, "status.phase") == "Available" for pv in pvs):
-            continue
-        uid = volume.labels["pv-name"].removeprefix("pvc-")
-        labelled = f"{volume.labels['pvc-namespace']}/{volume.labels['pvc-name']}"
-        name = claim_of(pvs[0]) if pvs else by_labels.get(labelled, labelled)
-        live = claims.get(name)
-        is_being_created = live and live["metadata"]["uid"] == uid
-        if is_being_created and not value_at(live, "spec.volumeName"):
-            continue
-        yield UnboundVolume(
-            volume=volume,
-            claim=name,
-            live_claim=live,
-            recorded_claim=recorded.get(uid),
-            reservation=pvs[0] if pvs else None,
+    if any(rival.is_reserved for rival in unbound.rivals()):
+        return (
+            "another volume is reserved for that PVC. To use this one instead, wait until the PVC "
+            f"exists, then run {command}"
         )
+    classes = kubernetes.storage_classes
+    if not classes or unbound.storage_class not in (None, *classes):
+        return f"create its StorageClass, then run {command}"
+    request = value_at(unbound.live_claim, "spec.resources.requests.storage")
+    if request and (size := gibibytes(request)) > unbound.volume.size:
+        resize = f"hcloud volume resize {unbound.id} --size {size}"
+        return f"the PVC requests {request}. Run `{resize}`, then {command}"
+    pods = kubernetes.consumers[unbound.claim] if unbound.other_pv else []
+    if lone_pods := [qualified_name(pod) for pod in pods if not has_controller(pod)]:
+        return (
+            f"no controller would recreate pod {listed(lone_pods)}. Delete it, then run {command}"
+        )
+    return None
 
 
-def _provisioned_volumes(comparison: Comparison) -> Iterator[BoundVolume]:
-    """Yield the volumes that the cluster's driver has created, unless they have another use now."""
-    owner = {LABEL_CLUSTER: comparison.cluster.name, LABEL_NETWORK: comparison.network.network_id}
-    declared = recorded_ids(comparison.cluster, "hcloud:index/volume:Volume")
-    for volume_id, volume in comparison.hetzner.volumes.items():
-        if volume_id in declared or is_test_volume(volume) or comparison.is_used_elsewhere(volume):
-            continue
-        has_claim = volume.labels.keys() >= {"pv-name", "pvc-name", "pvc-namespace"}
-        if has_claim and owner.items() <= volume.labels.items():
-            yield volume
+def needs_choice(unbound: UnboundVolume) -> bool:
+    """Return whether only the user can know that the PVC should get this volume."""
+    return bool(unbound.other_pv or unbound.rivals())
 
 
-def _as_labelled(claim: str) -> str:
-    """Hetzner's driver keeps only the end of a long name."""
+def has_generated_name(unbound: UnboundVolume) -> bool:
+    annotations = value_at(unbound.recorded_claim, "metadata.annotations") or {}
+    return "pulumi.com/autonamed" in annotations
+
+
+def _next_step(unbound: UnboundVolume) -> str:
+    if saved_claim(unbound.pv):
+        return "run `oxide reconnect`, which finishes the exchange"
+    if unbound.awaits_claim:
+        step = "a PV reserves it for a PVC of exactly that name"
+        if has_generated_name(unbound):
+            step += ". Pulumi would generate another, so set it as metadata.name in your program"
+        return step
+    if obstacle := binding_obstacle(unbound):
+        return obstacle
+    if unbound.is_needed and not needs_choice(unbound):
+        if unbound.storage_class is None:
+            return f"run `oxide reconnect {unbound.id}`, which asks for its StorageClass"
+        return f"run `{unbound.comparison.command}`"
+    return (
+        f"if the PVC needs this volume's data, run `oxide reconnect {unbound.id}`. To keep the "
+        f"volume without a PVC, run `hcloud volume remove-label {unbound.id} pvc-name`"
+    )
+
+
+def _claim_deletion(kubernetes: KubernetesInventory, claim: str) -> str:
+    """Delete the pods too, because Kubernetes keeps a PVC while they exist."""
     namespace, _, name = claim.partition("/")
-    return f"{namespace}/{name[-_MAX_LABEL_LENGTH:].lstrip('-.')}"
+    pods = [f"pod/{pod['metadata']['name']}" for pod in kubernetes.consumers[claim]]
+    return shlex.join(
+        ["kubectl", "-n", namespace, "delete", f"pvc/{name}", *pods, "--ignore-not-found"]
+    )
 
 
-def _description(comparison: Comparison, unbound: UnboundVolume) -> str:
-    state = "is not bound" if unbound.live_claim else "does not exist"
-    if unbound.other_pv:
-        state = f"uses the PV {unbound.other_pv}"
-        volume_id = comparison.kubernetes.volume_ids.get(unbound.other_pv, "")
-        if current := comparison.hetzner.volumes.get(volume_id):
-            state = f"uses volume {current.id} from {_creation_time(current)}"
-    return f"was created for PVC {unbound.claim} on {_creation_time(unbound.volume)}, but that PVC {state}"
-
-
-def _creation_time(volume: BoundVolume) -> str:
-    return f"{volume.created:%Y-%m-%d %H:%M} UTC"
-
-
-def _deleted_volumes(comparison: Comparison, with_successor: Collection[str]) -> Iterator[Finding]:
+def _deleted_volumes(
+    comparison: Comparison, with_successor: Collection[str | None]
+) -> Iterator[Finding]:
     """The PVCs in `with_successor` were created again, and may have data after all."""
     kubernetes = comparison.kubernetes
     missing = sorted(kubernetes.pvs.keys() - comparison.hetzner.volumes.keys())
@@ -110,7 +108,7 @@ def _deleted_volumes(comparison: Comparison, with_successor: Collection[str]) ->
         elif is_bound:
             step = (
                 "a deleted volume's data can only come from a volume backup. To delete the PVC and "
-                f"its pods, run `{claim_deletion(kubernetes, claim)}` "
+                f"its pods, run `{_claim_deletion(kubernetes, claim)}` "
                 "(docs/restore.md#a-pvc-has-lost-its-volume)"
             )
             yield Finding(f"PVC {claim}", problem, step)

@@ -1,18 +1,24 @@
-"""The data that the checks of this package compare."""
+"""The data that `oxide diagnose` and `oxide reconnect` compare."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Self
 
 from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.stale_nodes import is_stale
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.inventory import (
     HetznerInventory,
     KubernetesInventory,
     Manifest,
+    StateInventory,
 )
+from oxide_components.engine.properties import load
+from oxide_components.errors import OxideError
+from oxide_components.provider.bootstrap.restore_label import restore_numbers
 from oxide_components.provider.teardown.cloud_cleanup import ClusterNetwork
 
 
@@ -20,27 +26,86 @@ from oxide_components.provider.teardown.cloud_cleanup import ClusterNetwork
 class Comparison:
     cluster: RecordedCluster
     network: ClusterNetwork
-    node_names: Mapping[int, str]
-    """The cluster's nodes by server ID."""
+    state: StateInventory
     hetzner: HetznerInventory
     kubernetes: KubernetesInventory
+    chosen: Collection[str] = ()
+    """The IDs of the volumes that the user has named."""
+    is_restored: bool = False
+    """Whether the user has said that etcd was restored."""
+
+    @classmethod
+    def of(cls, cluster: RecordedCluster, api: KubernetesApi) -> Self:
+        return cls(
+            cluster=cluster,
+            network=load(ClusterNetwork, cluster.inputs("CloudCleanup")[0]),
+            state=StateInventory(cluster),
+            hetzner=_hetzner_inventory(cluster),
+            kubernetes=KubernetesInventory(api),
+        )
+
+    def current(self, api: KubernetesApi) -> Self:
+        return self.with_current_hetzner().with_current_kubernetes(api)
+
+    def with_current_hetzner(self) -> Self:
+        return replace(self, hetzner=_hetzner_inventory(self.cluster))
+
+    def with_current_kubernetes(self, api: KubernetesApi) -> Self:
+        return replace(self, kubernetes=KubernetesInventory(api))
+
+    @cached_property
+    def node_names(self) -> dict[int, str]:
+        """The cluster's nodes by server ID."""
+        return {server.id: name for name, server in self.hetzner.nodes.items()}
+
+    @cached_property
+    def is_after_restore(self) -> bool:
+        """Whether etcd was restored since the last refresh."""
+        gate = next(iter(self.cluster.results("ApiGate")), {})
+        numbers = [gate.get("restores") or 0, *restore_numbers(self.hetzner.nodes.values())]
+        return self.is_restored or bool(max(numbers) > (gate.get("refreshed_restores") or 0))
+
+    @property
+    def command(self) -> str:
+        """The command that reconnects volumes."""
+        return "oxide reconnect --after-restore" if self.is_after_restore else "oxide reconnect"
 
     def server_of(self, volume: BoundVolume) -> BoundServer | None:
         server_id = volume.server.id if volume.server else None
         return self.hetzner.servers.get(server_id) if server_id else None
 
-    def stale_nodes(self) -> list[str]:
-        """Return the Ready nodes that have the provider ID of an earlier server."""
-        ready = {name: node for name, node in self.kubernetes.nodes.items() if node.is_ready}
-        return [name for id_, name in self.node_names.items() if is_stale(ready.get(name), id_)]
+    def is_on_a_node(self, volume: BoundVolume) -> bool:
+        return volume.server is not None and volume.server.id in self.node_names
 
     def is_used_elsewhere(self, volume: BoundVolume) -> bool:
         """Return whether a running server outside the cluster has the volume."""
         server = self.server_of(volume)
         return bool(server and server.status != "off" and server.id not in self.node_names)
 
+    def is_data_disk(self, volume: BoundVolume) -> bool:
+        """Return whether Talos may mount the volume, which Kubernetes would not report."""
+        if str(volume.id) in self.state.attached_volume_ids:
+            return True
+        server = self.server_of(volume)
+        name = self.node_names.get(server.id) if server else None
+        wanted = (node.wanted for node in self.cluster.nodes if node.name == name)
+        return any(entry and f"Volume_{volume.id}" in entry.config for entry in wanted)
+
+
+def can_compare(cluster: RecordedCluster) -> bool:
+    """Return False if the stack has only a worker pool or standalone components."""
+    return bool(cluster.inputs("CloudCleanup"))
+
 
 def claim_of(pv: Manifest) -> str:
     """Return the `namespace/name` of the PVC that a PV is bound to or reserved for, or ""."""
     reference = pv["spec"].get("claimRef")
     return f"{reference.get('namespace')}/{reference.get('name')}" if reference else ""
+
+
+def _hetzner_inventory(cluster: RecordedCluster) -> HetznerInventory:
+    """With the token of another project, every server and volume would seem to be deleted."""
+    inventory = HetznerInventory(cluster)
+    if not any(str(server_id) in cluster.server_ids.values() for server_id in inventory.servers):
+        raise OxideError("the token's Hetzner project has none of the cluster's servers")
+    return inventory

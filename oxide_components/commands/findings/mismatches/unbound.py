@@ -1,0 +1,181 @@
+"""Detects the volumes of Hetzner's driver that have lost their PVC."""
+
+import json
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.commands.survey.inventory import Manifest
+from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
+from oxide_components.common.formats.paths import value_at
+from oxide_components.provider.teardown.verify_objects import is_test_volume
+
+from .comparison import Comparison, claim_of
+from .origin import claim_name, claim_spec, claim_uid, labelled_claim
+
+PAGE: Final = "docs/restore.md#a-volume-has-lost-its-pvc"
+
+EXCHANGE: Final = "oxide/replaced-pvc"
+"""The annotation of a PV that holds a copy of its PVC while `oxide reconnect` recreates that."""
+
+_DRIVER_LABELS: Final = frozenset({"pv-name", "pvc-name", "pvc-namespace"})
+
+
+@dataclass(frozen=True)
+class UnboundVolume:
+    comparison: Comparison
+    volume: BoundVolume
+    pv: Manifest | None
+
+    @property
+    def id(self) -> str:
+        return str(self.volume.id)
+
+    @cached_property
+    def claim(self) -> str | None:
+        """The `namespace/name` of the PVC whose data it has. None if that name is unknown."""
+        reserved_for = claim_of(self.pv) if self.pv else None
+        # Release 0.12.0 reserved volumes for shortened names.
+        if reserved_for in (None, labelled_claim(self.volume)):
+            return claim_name(self.comparison, self.volume) or reserved_for
+        return reserved_for
+
+    @property
+    def live_claim(self) -> Manifest | None:
+        """The PVC that has this name now."""
+        return self.comparison.kubernetes.claims.get(self.claim or "")
+
+    @property
+    def recorded_claim(self) -> Manifest | None:
+        """The original PVC, if the state has it."""
+        return self.comparison.state.claims.get(claim_uid(self.volume))
+
+    @property
+    def pv_name(self) -> str:
+        return qualified_name(self.pv) if self.pv else str(self.volume.labels["pv-name"])
+
+    @property
+    def other_pv(self) -> str | None:
+        """The PV that the PVC has instead."""
+        name: str | None = value_at(self.live_claim, "spec.volumeName")
+        return None if name == self.pv_name else name
+
+    @property
+    def is_reserved(self) -> bool:
+        """Whether it has a PV that waits for the PVC."""
+        is_released = bool(value_at(self.pv, "spec.claimRef.uid"))
+        return self.pv is not None and not is_released and claim_of(self.pv) == self.claim
+
+    @property
+    def awaits_claim(self) -> bool:
+        """Whether it is bound as soon as its PVC exists."""
+        return self.is_reserved and not (self.other_pv or saved_claim(self.pv))
+
+    @property
+    def is_needed(self) -> bool:
+        """Whether anything shows that it was not kept without a PVC on purpose."""
+        comparison = self.comparison
+        was_in_use = bool(self.recorded_claim or self.pv) or comparison.is_on_a_node(self.volume)
+        return was_in_use or comparison.is_after_restore or self.id in comparison.chosen
+
+    @cached_property
+    def spec(self) -> Manifest:
+        """What is known of its StorageClass and modes."""
+        if self.pv and self.pv["spec"].get("storageClassName"):
+            return dict(self.pv["spec"])
+        return claim_spec(self.comparison, self.volume, self.claim or "")
+
+    @property
+    def storage_class(self) -> str | None:
+        classes = list(self.comparison.kubernetes.storage_classes)
+        return self.spec.get("storageClassName") or (classes[0] if len(classes) == 1 else None)
+
+    @property
+    def description(self) -> str:
+        state = "is not bound" if self.live_claim else "does not exist"
+        if self.other_pv:
+            state = f"uses the PV {self.other_pv}"
+            volume_id = self.comparison.kubernetes.volume_ids.get(self.other_pv, "")
+            if current := self.comparison.hetzner.volumes.get(volume_id):
+                state = f"uses volume {current.id} from {_creation_time(current)}"
+        claim = self.claim or labelled_claim(self.volume)
+        return f"was created for PVC {claim} on {_creation_time(self.volume)}, but that PVC {state}"
+
+    def rivals(self) -> list["UnboundVolume"]:
+        """Return the other volumes that could have the PVC's data."""
+        label = labelled_claim(self.volume)
+        volumes = filter(_is_of_driver, self.comparison.hetzner.volumes.values())
+        others = [entry for entry in volumes if entry.id != self.volume.id]
+        reserved = self.comparison.kubernetes.pvs
+        namesakes = [
+            unbound_volume(self.comparison, entry)
+            for entry in others
+            if labelled_claim(entry) == label
+            or any(claim_of(pv) == self.claim for pv in reserved.get(str(entry.id), ()))
+        ]
+        return [entry for entry in namesakes if entry and entry.claim == self.claim]
+
+
+def unbound_volume(comparison: Comparison, volume: BoundVolume) -> UnboundVolume | None:
+    if not _is_own(comparison, volume):
+        return None
+    pvs = comparison.kubernetes.pvs.get(str(volume.id), [])
+    # A released PV was kept on purpose, unless the user names its volume.
+    phases = ("Pending", "Available", *["Released"] * (str(volume.id) in comparison.chosen))
+    if not all(
+        claim_of(pv) and (value_at(pv, "status.phase") or "Pending") in phases for pv in pvs
+    ):
+        return None
+    unbound = UnboundVolume(comparison, volume, pvs[0] if pvs else None)
+    is_its_claim = value_at(unbound.live_claim, "metadata.uid") == claim_uid(volume)
+    is_being_created = is_its_claim and not value_at(unbound.live_claim, "spec.volumeName")
+    return None if is_being_created else unbound
+
+
+def unbound_volumes(comparison: Comparison) -> list[UnboundVolume]:
+    volumes = comparison.hetzner.volumes.values()
+    return [entry for volume in volumes if (entry := unbound_volume(comparison, volume))]
+
+
+def unattributed_volumes(comparison: Comparison) -> list[str]:
+    """Return the detached volumes without a PV whose labels name no cluster."""
+    known = {*comparison.kubernetes.pvs, *comparison.state.volume_ids, *comparison.chosen}
+    return [
+        volume_id
+        for volume_id, volume in comparison.hetzner.volumes.items()
+        if _is_of_driver(volume) and LABEL_CLUSTER not in volume.labels
+        if volume.server is None and volume_id not in known
+    ]
+
+
+def saved_claim(pv: Manifest | None) -> Manifest | None:
+    """Return the PVC that an unfinished exchange replaces."""
+    text = (value_at(pv, "metadata.annotations") or {}).get(EXCHANGE)
+    return dict(json.loads(text)) if text else None
+
+
+def _is_of_driver(volume: BoundVolume) -> bool:
+    return volume.labels.keys() >= _DRIVER_LABELS and not is_test_volume(volume)
+
+
+def _is_own(comparison: Comparison, volume: BoundVolume) -> bool:
+    """Return whether the cluster's driver has created the volume, and it has no other use now."""
+    volume_id = str(volume.id)
+    is_declared = volume_id in comparison.state.volume_ids or volume_id in comparison.state.pvs
+    if is_declared or not _is_of_driver(volume):
+        return False
+    if comparison.is_used_elsewhere(volume) or comparison.is_data_disk(volume):
+        return False
+    if LABEL_CLUSTER not in volume.labels:
+        # Only the driver that Oxide installs labels its volumes with the cluster.
+        has_pv = volume_id in comparison.kubernetes.pvs
+        return has_pv or volume_id in comparison.chosen or comparison.is_on_a_node(volume)
+    owner = {LABEL_CLUSTER: comparison.cluster.name, LABEL_NETWORK: comparison.network.network_id}
+    return owner.items() <= volume.labels.items()
+
+
+def _creation_time(volume: BoundVolume) -> str:
+    return f"{volume.created:%Y-%m-%d %H:%M} UTC"

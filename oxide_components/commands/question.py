@@ -1,0 +1,12 @@
+"""Asks the user a question. Without any input, the answer is empty."""
+
+import sys
+
+
+def answer_to(question: str) -> str:
+    print(question, end="", flush=True)
+    return sys.stdin.readline().strip()
+
+
+def confirms() -> bool:
+    return answer_to("Type yes to continue: ").lower() == "yes"

@@ -1,0 +1,129 @@
+"""Decides the next action for one volume. It changes nothing."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from enum import StrEnum
+
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.services import node_of
+from oxide_components.commands.findings.mismatches.attachments import (
+    misplacement_of,
+    mount_reason,
+    other_user,
+)
+from oxide_components.commands.findings.mismatches.claims import binding_obstacle
+from oxide_components.commands.findings.mismatches.comparison import Comparison, claim_of
+from oxide_components.commands.findings.mismatches.unbound import (
+    UnboundVolume,
+    saved_claim,
+    unbound_volume,
+)
+from oxide_components.commands.survey.inventory import Manifest
+from oxide_components.common.formats.paths import value_at
+
+from . import manifests
+
+
+class Do(StrEnum):
+    WAIT = "waiting"
+    DETACH = "detaching it from"
+    DELETE_ATTACHMENT = "deleting the outdated VolumeAttachment"
+    CREATE_PV = "reserving it with the PV"
+    UPDATE_PV = "reserving the PV"
+    RETAIN = "retaining the PVC's current PV"
+    DELETE_CLAIM = "deleting PVC"
+    DELETE_POD = "deleting pod"
+    CREATE_CLAIM = "creating PVC"
+    END_EXCHANGE = "ending the exchange on the PV"
+
+
+@dataclass(frozen=True)
+class Action:
+    do: Do
+    target: str
+    """The qualified name of the object that it changes, or the reason to wait."""
+    body: Manifest | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Binding:
+    """The user's consent to reserve a volume for a PVC."""
+
+    claim: str
+    storage_class: str
+    replaced_uid: str | None = None
+    """In an exchange, the UID of the PVC that has another volume."""
+
+
+def next_action(
+    comparison: Comparison, volume: BoundVolume, bindings: Mapping[str, Binding]
+) -> Action | None:
+    for pv in comparison.kubernetes.pvs.get(str(volume.id), ()):
+        if saved := saved_claim(pv):
+            return _exchange_step(comparison, pv, saved)
+    unbound = unbound_volume(comparison, volume)
+    binding = bindings.get(str(volume.id))
+    if unbound and binding and _is_due(unbound, binding):
+        return _reservation(unbound, binding)
+    return _placement_step(comparison, volume)
+
+
+def _is_due(unbound: UnboundVolume, binding: Binding) -> bool:
+    """The consent ends if the PVC has got another volume since the question."""
+    if unbound.claim != binding.claim or binding_obstacle(unbound):
+        return False
+    if unbound.other_pv:
+        return bool(value_at(unbound.live_claim, "metadata.uid") == binding.replaced_uid)
+    return not unbound.is_reserved
+
+
+def _reservation(unbound: UnboundVolume, binding: Binding) -> Action:
+    # A new pod could otherwise write to the volume beside a pod that Kubernetes does not know.
+    if reason := mount_reason(unbound.comparison, unbound.volume):
+        return Action(Do.WAIT, reason)
+    if unbound.pv:
+        patch = manifests.reservation(unbound, binding.storage_class)
+        return Action(Do.UPDATE_PV, unbound.pv_name, patch)
+    return Action(Do.CREATE_PV, unbound.pv_name, manifests.new_pv(unbound, binding.storage_class))
+
+
+def _exchange_step(comparison: Comparison, pv: Manifest, saved: Manifest) -> Action:
+    """A bound PVC cannot change its PV, so create it again from the copy on the reserving PV."""
+    name = claim_of(pv)
+    claim = comparison.kubernetes.claims.get(name)
+    if claim is None:
+        return Action(Do.CREATE_CLAIM, name, manifests.new_claim(saved))
+    if claim["metadata"]["uid"] == saved["metadata"]["uid"]:
+        return _removal_step(comparison, claim)
+    if not claim["spec"].get("volumeName"):
+        return Action(Do.WAIT, f"PVC {name} is not bound yet")
+    return Action(Do.END_EXCHANGE, qualified_name(pv), manifests.claim_metadata(saved))
+
+
+def _removal_step(comparison: Comparison, claim: Manifest) -> Action:
+    name = qualified_name(claim)
+    current_pv = claim["spec"]["volumeName"]
+    if comparison.kubernetes.reclaim_policies.get(current_pv, "Retain") != "Retain":
+        return Action(Do.RETAIN, current_pv, manifests.RETAIN)
+    if "deletionTimestamp" not in claim["metadata"]:
+        return Action(Do.DELETE_CLAIM, name)
+    # Kubernetes keeps the PVC while a scheduled pod has it, and schedules no new one.
+    for pod in comparison.kubernetes.consumers[name]:
+        if node_of(pod) and "deletionTimestamp" not in pod["metadata"]:
+            return Action(Do.DELETE_POD, qualified_name(pod))
+    return Action(Do.WAIT, f"PVC {name} is terminating")
+
+
+def _placement_step(comparison: Comparison, volume: BoundVolume) -> Action | None:
+    misplacement = misplacement_of(comparison, volume)
+    server = comparison.server_of(volume)
+    if misplacement is None or other_user(comparison, volume):
+        return None
+    reason = mount_reason(comparison, volume)
+    if server and misplacement.needs_detach and not reason:
+        return Action(Do.DETACH, server.name)
+    if misplacement.outdated:
+        return Action(Do.DELETE_ATTACHMENT, misplacement.outdated[0])
+    return Action(Do.WAIT, str(reason))

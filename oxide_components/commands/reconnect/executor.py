@@ -1,0 +1,137 @@
+"""Carries out the actions for all volumes, and looks again just before each one."""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Final
+
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.api import AccessError, HetznerError
+from oxide_components.clients.kubernetes.api import (
+    ATTACHMENTS,
+    MERGE_PATCH,
+    ApiUnavailableError,
+    KubernetesApi,
+)
+from oxide_components.commands.findings.mismatches.comparison import Comparison
+from oxide_components.commands.findings.mismatches.unbound import EXCHANGE
+from oxide_components.commands.survey.inventory import PVS
+from oxide_components.common.process.progress import (
+    WaitTimeoutError,
+    log_progress,
+    stop_if_interrupted,
+    wait_until,
+)
+from oxide_components.errors import listed
+
+from .decision import Action, Binding, Do, next_action
+
+TIMEOUT: Final = 300.0
+"""Seconds to wait without progress. The pods of a deleted Node move within two minutes."""
+
+_LONGEST_PAUSE: Final = 10.0
+"""Each round lists the project, which takes one request for every 50 volumes."""
+
+_CLAIMS: Final = "persistentvolumeclaims"
+
+
+class Executor:
+    def __init__(
+        self, api: KubernetesApi, comparison: Comparison, bindings: Mapping[str, Binding]
+    ) -> None:
+        self._api = api
+        self._comparison = comparison
+        self._bindings = bindings
+        self._done: set[tuple[int, Do, str]] = set()
+        self._unfinished: dict[str, str] = {}
+
+    def run(self) -> dict[str, str]:
+        """Act until progress ends. Return why each volume still needs an action, by its ID."""
+        count = -1
+        with suppress(WaitTimeoutError):
+            while count < len(self._done):
+                count = len(self._done)
+                wait_until(
+                    "the volumes",
+                    None,
+                    TIMEOUT,
+                    self._round,
+                    _LONGEST_PAUSE,
+                    silence=(ApiUnavailableError,),
+                )
+        return self._unfinished
+
+    def _round(self) -> str | None:
+        """Take one step for each volume. Return why to wait, unless there was progress."""
+        count = len(self._done)
+        comparison = self._comparison = self._comparison.current(self._api)
+        self._unfinished = {}
+        for volume in list(comparison.hetzner.volumes.values()):
+            action = next_action(comparison, volume, self._bindings)
+            if action and action.do != Do.WAIT:
+                action = self._attempt(str(volume.id))
+            if action:
+                reason = action.target if action.do == Do.WAIT else f"{action.do} {action.target}"
+                self._unfinished[str(volume.id)] = reason
+        reasons = [f"volume {id_} ({reason})" for id_, reason in self._unfinished.items()]
+        return listed(reasons, 3) if reasons and count == len(self._done) else None
+
+    def _attempt(self, volume_id: str) -> Action | None:
+        """A failure delays only this volume, and the next round decides again."""
+        try:
+            self._comparison.hetzner.reload(volume_id)
+            comparison = self._comparison.with_current_kubernetes(self._api)
+            volume = comparison.hetzner.volumes[volume_id]
+            action = next_action(comparison, volume, self._bindings)
+            if action and action.do != Do.WAIT:
+                stop_if_interrupted(f"the next step for volume {volume_id}")
+                log_progress(None, f"volume {volume_id}: {action.do} {action.target}")
+                self._carry_out(volume, action)
+                self._done.add((volume.id, action.do, action.target))
+        except AccessError:
+            raise
+        except (HetznerError, ApiUnavailableError) as error:
+            return Action(Do.WAIT, str(error))
+        return action
+
+    def _carry_out(self, volume: BoundVolume, action: Action) -> None:
+        call = self._api.call
+        match action.do:
+            case Do.DETACH:
+                self._detach(volume)
+            case Do.DELETE_ATTACHMENT:
+                call("DELETE", f"{ATTACHMENTS}/{action.target}")
+            case Do.CREATE_PV:
+                call("POST", PVS, action.body)
+            case Do.UPDATE_PV | Do.RETAIN:
+                call("PATCH", f"{PVS}/{action.target}", action.body, MERGE_PATCH)
+            case Do.DELETE_CLAIM | Do.DELETE_POD:
+                call(
+                    "DELETE",
+                    _path("pods" if action.do == Do.DELETE_POD else _CLAIMS, action.target),
+                )
+            case Do.CREATE_CLAIM:
+                call("POST", _path(_CLAIMS, action.target).rpartition("/")[0], action.body)
+            case Do.END_EXCHANGE:
+                self._end_exchange(action)
+
+    def _detach(self, seen: BoundVolume) -> None:
+        """Hetzner detaches a volume from any server, so check that it has not moved since."""
+        client = hetzner_api.single_try_client(self._comparison.cluster.account)
+        with hetzner_api.explained(f"volume {seen.id}"):
+            volume = client.volumes.get_by_id(seen.id)
+            if volume.server and seen.server and volume.server.id == seen.server.id:
+                volume.detach().wait_until_finished()
+
+    def _end_exchange(self, action: Action) -> None:
+        """Return the PVC's fields to their managers, whose next change would otherwise conflict."""
+        path = _path(_CLAIMS, "{namespace}/{name}".format_map((action.body or {})["metadata"]))
+        self._api.call("PATCH", path, action.body, MERGE_PATCH)
+        patch = {"metadata": {"annotations": {EXCHANGE: None}}}
+        self._api.call("PATCH", f"{PVS}/{action.target}", patch, MERGE_PATCH)
+
+
+def _path(resource: str, qualified_name: str) -> str:
+    namespace, _, name = qualified_name.partition("/")
+    return f"/api/v1/namespaces/{namespace}/{resource}/{name}"

@@ -1,0 +1,23 @@
+"""Finds the clusters in which a refresh would give a lost PVC an empty volume."""
+
+from contextlib import suppress
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.commands.findings.mismatches.check import has_lost_volumes
+from oxide_components.commands.findings.mismatches.comparison import Comparison, can_compare
+from oxide_components.commands.state.recorded_cluster import recorded_clusters
+from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.errors import OxideError
+
+
+def reconnect_commands(pulumi: PulumiCli) -> list[str]:
+    """Return one command for each such cluster. One that cannot be checked blocks no repair."""
+    commands = []
+    clusters = recorded_clusters(pulumi)
+    for cluster in filter(can_compare, clusters):
+        with suppress(OxideError):
+            comparison = Comparison.of(cluster, KubernetesApi(cluster.outputs["kubeconfig"]))
+            if has_lost_volumes(comparison):
+                selected = cluster.name if len(clusters) > 1 else None
+                commands.append(cluster.advice(f"`{comparison.command}`", selected))
+    return commands

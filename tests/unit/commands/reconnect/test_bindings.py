@@ -1,0 +1,275 @@
+"""`oxide reconnect` reserves volumes for their PVCs, and never guesses."""
+
+import pytest
+
+from oxide_components.commands.findings.mismatches.unbound import EXCHANGE
+from oxide_components.common.facts.naming import LABEL_RESTORE
+from tests.support.shop import CLAIMS, DRIVER, FIRST, PVS, SECOND, SHOP
+
+PVC = "kubernetes:core/v1:PersistentVolumeClaim"
+
+STATEFUL_SET = "prometheus-kube-prometheus-stack-prometheus"
+TEMPLATE = f"{STATEFUL_SET}-db"
+LONG_NAME = f"{TEMPLATE}-{STATEFUL_SET}-0"
+SHORTENED = LONG_NAME[-63:].lstrip("-.")
+
+
+@pytest.fixture
+def restored(shop):
+    server = shop.server("demo-cp-1")
+    server.update(labels={**server.labels, LABEL_RESTORE: "20270101000000"})
+
+
+def _spec(demo, name="pvc-old"):
+    return demo.kubernetes.named(PVS)[name]["spec"]
+
+
+def _bound_pv(demo, claim="db"):
+    return demo.kubernetes.named(CLAIMS)[claim]["spec"]["volumeName"]
+
+
+def test_the_state_supplies_the_spec_of_a_lost_pvc(demo, shop, reconnect):
+    volume = shop.volume(on=FIRST)
+    spec = {
+        "storageClassName": "encrypted",
+        "volumeMode": "Block",
+        "accessModes": ["ReadWriteOncePod"],
+    }
+    demo.record(PVC, "db", metadata={"uid": "old", "namespace": "shop", "name": "db"}, spec=spec)
+
+    assert reconnect("--yes").code == 0
+
+    assert spec.items() <= _spec(demo).items()
+    assert _spec(demo)["claimRef"] == {"namespace": "shop", "name": "db"}
+    assert _spec(demo)["capacity"] == {"storage": "20Gi"}
+    assert _spec(demo)["persistentVolumeReclaimPolicy"] == "Retain"
+    assert _spec(demo)["csi"] == {
+        "driver": DRIVER,
+        "volumeHandle": str(volume.id),
+        "fsType": "ext4",
+        "nodePublishSecretRef": {"namespace": "shop", "name": "luks"},
+    }
+    assert shop.holder_of(volume) is None
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("source", ["pvc", "stateful set", "sibling", "only class", "answer"])
+def test_the_storage_class_comes_from_evidence_or_the_user(demo, shop, reconnect, source):
+    shop.volume(**{"pvc-name": "data-db-1"})
+    shop.stateful_set("other", "data", "plain")
+    {
+        "pvc": lambda: shop.claim("new", name="data-db-1"),
+        "stateful set": lambda: shop.stateful_set("db", "data"),
+        "sibling": lambda: shop.claim("first", name="data-db-0", volumeName="pvc-first"),
+        "only class": lambda: demo.kubernetes.objects.pop(
+            "/apis/storage.k8s.io/v1/storageclasses/plain"
+        ),
+        "answer": lambda: None,
+    }[source]()
+
+    assert reconnect(typed="typo\nencrypted\nyes\n" if source == "answer" else "yes\n").code == 0
+    assert _spec(demo)["storageClassName"] == "encrypted"
+
+
+@pytest.mark.parametrize("name", ["", "newer"], ids=["unknown", "missing"])
+def test_a_volume_without_a_usable_storage_class_is_left_alone(demo, shop, reconnect, name):
+    volume = shop.volume(on=FIRST)
+    shop.claim("new", storageClassName=name)
+
+    result = reconnect("--yes")
+
+    assert (result.code, demo.kubernetes.writes, shop.holder_of(volume)) == (1, [], FIRST)
+    assert f"`oxide reconnect {volume.id}`" in result.output
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("source", ["state", "pvc", "stateful set", "stateful set in the state"])
+def test_a_long_name_is_completed(demo, shop, reconnect, source):
+    shop.volume(**{"pvc-name": SHORTENED})
+    spec = {"storageClassName": "plain"}
+    if source == "state":
+        demo.record(
+            PVC, "db", metadata={"uid": "old", "namespace": "shop", "name": LONG_NAME}, spec=spec
+        )
+    elif source == "pvc":
+        shop.claim("new", name=LONG_NAME)
+    elif source == "stateful set":
+        shop.stateful_set(STATEFUL_SET, TEMPLATE)
+    else:
+        templates = [{"metadata": {"name": TEMPLATE}, "spec": spec}]
+        metadata = {"namespace": "shop", "name": STATEFUL_SET}
+        demo.record(
+            "kubernetes:apps/v1:StatefulSet",
+            "db",
+            metadata=metadata,
+            spec={"volumeClaimTemplates": templates},
+        )
+
+    assert reconnect("--yes").code == 0
+    assert _spec(demo)["claimRef"]["name"] == LONG_NAME
+
+
+@pytest.mark.parametrize("names", [[], [f"a{LONG_NAME}", f"b{LONG_NAME}"]], ids=["none", "two"])
+def test_no_volume_is_reserved_for_a_name_that_may_be_shortened(demo, shop, reconnect, names):
+    volume = shop.volume(**{"pvc-name": SHORTENED})
+    for name in names:
+        shop.claim(name, name=name)
+
+    assert reconnect(volume.id, typed="plain\nyes\n").code == 1
+    assert demo.kubernetes.writes == []
+
+
+def test_a_reservation_for_a_shortened_name_is_corrected(demo, shop, reconnect):
+    volume = shop.volume(**{"pvc-name": SHORTENED})
+    shop.pv(volume, "Available", "Retain", claim=SHORTENED)
+    empty = shop.volume("new", **{"pvc-name": SHORTENED})
+    shop.pv(empty, claim=LONG_NAME)
+    shop.claim("new", name=LONG_NAME, volumeName=empty.name)
+    assert LONG_NAME in demo.findings()[f"volume {volume.id}"]
+
+    assert reconnect("--yes", volume.id).code == 0
+    assert _bound_pv(demo, LONG_NAME) == volume.name
+
+
+def test_a_volume_of_the_users_own_driver_is_reserved_if_attached_or_named(demo, shop, reconnect):
+    shop.stateful_set("db", "data")
+    unlabelled = {"cluster": None, "network": None}
+    attached = shop.volume("attached", on=FIRST, **unlabelled, **{"pvc-name": "data-db-1"})
+    detached = shop.volume("detached", **unlabelled, **{"pvc-name": "data-db-2"})
+
+    result = reconnect("--yes")
+    assert list(demo.kubernetes.named(PVS)) == [attached.name]
+    assert str(detached.id) in result.output.partition("Not checked:")[2]
+
+    assert reconnect("--yes", detached.id).code == 0
+    assert list(demo.kubernetes.named(PVS)) == [attached.name, detached.name]
+
+
+def test_no_pv_is_created_while_a_pod_that_the_snapshot_lacks_uses_the_volume(
+    demo, shop, reconnect
+):
+    volume = shop.volume(on=FIRST)
+    shop.claim("new")
+    demo.node(FIRST)["status"]["volumesInUse"] = [f"kubernetes.io/csi/{DRIVER}^{volume.id}"]
+
+    assert reconnect("--yes").code == 1
+    assert (demo.kubernetes.writes, shop.holder_of(volume)) == ([], FIRST)
+
+
+@pytest.mark.usefixtures("restored")
+def test_the_user_chooses_between_two_volumes_of_a_pvc(demo, shop, reconnect):
+    other, wanted = shop.volume("other"), shop.volume()
+    shop.claim("new")
+
+    assert reconnect("--yes").code == 1
+    assert "name only one" in reconnect("--yes", other.id, wanted.id).errors
+    assert demo.kubernetes.writes == []
+
+    reconnect(typed=f"\n{wanted.id}\nyes\n")
+    assert list(demo.kubernetes.named(PVS)) == [wanted.name]
+
+
+def test_a_generated_name_is_left_for_the_user(demo, shop, reconnect):
+    shop.volume()
+    metadata = {"uid": "old", "namespace": "shop", "name": "db"}
+    metadata["annotations"] = {"pulumi.com/autonamed": "true"}
+    demo.record(PVC, "db", metadata=metadata, spec={"storageClassName": "plain"})
+
+    result = reconnect("--yes")
+
+    assert (result.code, list(demo.kubernetes.named(PVS))) == (1, ["pvc-old"])
+    assert "metadata.name" in result.output
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize(("arguments", "typed"), [(["--yes"], ""), ([], "yes\nyes\n")])
+def test_a_general_yes_exchanges_nothing(demo, shop, reconnect, arguments, typed):
+    volume = shop.volume()
+    shop.bound_volume("new")
+
+    result = reconnect(*arguments, typed=typed)
+
+    assert (result.code, demo.kubernetes.writes) == (1, [])
+    assert f"`oxide reconnect {volume.id}`" in result.output
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+def test_an_exchange_keeps_both_volumes_and_the_pvcs_metadata(demo, shop, reconnect, is_named):
+    volume = shop.volume(on=SECOND)
+    empty = shop.bound_volume("new")
+    metadata = {"labels": {"app": "db"}, "managedFields": [{"manager": "helm"}]}
+    annotations = {"meta.helm.sh/release-name": "db", "pv.kubernetes.io/bind-completed": "yes"}
+    demo.kubernetes.named(CLAIMS)["db"]["metadata"] |= {**metadata, "annotations": annotations}
+
+    result = reconnect("--yes", volume.id) if is_named else reconnect(typed=f"{volume.id}\nyes\n")
+
+    assert result.code == 0, result
+    assert result.output.count(" UTC") >= 2
+    claim = demo.kubernetes.named(CLAIMS)["db"]
+    assert claim["spec"] == {"storageClassName": "encrypted", "volumeName": volume.name}
+    assert metadata.items() <= claim["metadata"].items()
+    assert claim["metadata"]["annotations"] == {"meta.helm.sh/release-name": "db"}
+    assert EXCHANGE not in demo.kubernetes.named(PVS)[volume.name]["metadata"]["annotations"]
+    assert demo.kubernetes.named(PVS)[empty.name]["status"]["phase"] == "Released"
+    assert demo.kubernetes.paths_of("DELETE") == [f"{CLAIMS}/db", f"{SHOP}/pods/db-0"]
+
+
+def test_an_exchange_can_be_undone(demo, shop, reconnect):
+    volume = shop.volume()
+    newer = shop.bound_volume("new")
+    reconnect("--yes", volume.id)
+
+    assert reconnect("--yes", newer.id).code == 0
+    assert _bound_pv(demo) == newer.name
+
+
+def test_a_volume_that_the_pvc_gets_during_the_question_is_not_exchanged(
+    demo, shop, reconnect, monkeypatch
+):
+    def confirm_late():
+        shop.bound_volume("new")
+        return True
+
+    volume = shop.volume()
+    monkeypatch.setattr("oxide_components.commands.reconnect.command.confirms", confirm_late)
+
+    assert reconnect(volume.id, typed="plain\n").code == 1
+    assert demo.kubernetes.writes == []
+
+
+def test_an_exchange_deletes_no_pod_that_nothing_would_recreate(demo, shop, reconnect):
+    volume = shop.volume()
+    shop.bound_volume("new")
+    del demo.kubernetes.objects[f"{SHOP}/pods/db-0"]["metadata"]["ownerReferences"]
+
+    result = reconnect("--yes", volume.id)
+
+    assert (result.code, demo.kubernetes.writes) == (1, [])
+    assert "shop/db-0" in result.output
+
+
+@pytest.mark.parametrize(("request_size", "size"), [("21Gi", 21), ("22G", 21), ("21G", None)])
+def test_a_volume_that_is_too_small_for_its_pvc_is_resized_first(
+    demo, shop, reconnect, request_size, size
+):
+    volume = shop.volume()
+    shop.claim("new", resources={"requests": {"storage": request_size}})
+    if size:
+        assert (
+            f"`hcloud volume resize {volume.id} --size {size}`"
+            in reconnect("--yes", volume.id).output
+        )
+        assert demo.kubernetes.writes == []
+        volume.resize(size).wait_until_finished()
+
+    assert reconnect("--yes", volume.id).code == 0
+    assert _bound_pv(demo) == volume.name
+
+
+def test_a_named_volume_must_be_the_clusters(demo, shop, reconnect):
+    foreign = shop.volume(cluster="staging")
+
+    for volume_id, code in ((foreign.id, 1), (404, 1), ("pvc-old", 2)):
+        result = reconnect("--yes", volume_id)
+        assert (result.code, demo.kubernetes.writes) == (code, [])
+        assert str(volume_id) in result.errors

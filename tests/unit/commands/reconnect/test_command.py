@@ -1,0 +1,220 @@
+"""`oxide reconnect` as a whole: after a restore, after a kill, and on a healthy cluster."""
+
+import threading
+
+import pytest
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.kubernetes.api import ATTACHMENTS
+from oxide_components.commands.findings.mismatches.unbound import EXCHANGE
+from oxide_components.common.facts import naming
+from oxide_components.common.process import progress
+from tests.support.hetzner_steps import talos
+from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
+from tests.support.stored_objects import APPS, NODES
+from tests.support.surveyed_cluster import NOT_READY
+
+RESTART = "service kubelet restart"
+CHANGES = 16
+"""The requests of `_aged_snapshot` that change something."""
+
+
+class Killed(BaseException):
+    pass
+
+
+def _add_node(demo, name, provider_id="", conditions=None):
+    status = {"conditions": conditions or [{"type": "Ready", "status": "True"}]}
+    node = {"metadata": {"name": name}, "spec": {"providerID": provider_id}, "status": status}
+    demo.kubernetes.add(NODES, node)
+
+
+def _aged_snapshot(demo, shop):
+    """Return a moved volume, a lost one, and one whose PVC has been created again."""
+    _add_node(demo, "demo-old-1", "hcloud://1")
+    shop.pod("orphan", "none", "demo-old-1")
+    moved = shop.volume("moved", on=SECOND, **{"pvc-name": "data-db-0"})
+    shop.pv(moved, claim="data-db-0")
+    shop.claim("moved", name="data-db-0", volumeName=moved.name)
+    shop.attachment("demo-old-1", pv=moved.name)
+    lost = shop.volume("lost", on=FIRST, **{"pvc-name": "data-db-1"})
+    older = shop.volume(on=SECOND)
+    shop.bound_volume("new")
+    return moved, lost, older
+
+
+def _stop_after(demo, monkeypatch, number, stop):
+    """Return the list of changes. The one with this number is made, and then `stop` is called."""
+    changes = []
+
+    def counting(function):
+        def call(*arguments):
+            response = function(*arguments)
+            changes.append(arguments)
+            if len(changes) == number:
+                stop()
+            return response
+
+        return call
+
+    monkeypatch.setattr(demo.kubernetes, "_write", counting(demo.kubernetes._write))
+    monkeypatch.setattr(BoundVolume, "detach", counting(BoundVolume.detach))
+    return changes
+
+
+def _assert_reconnected(demo, shop, volumes):
+    pvs = demo.kubernetes.named(PVS)
+    assert {
+        name: (
+            pv["spec"]["claimRef"]["name"],
+            pv["status"]["phase"],
+            pv["spec"]["persistentVolumeReclaimPolicy"],
+        )
+        for name, pv in pvs.items()
+    } == {
+        "pvc-moved": ("data-db-0", "Bound", "Delete"),
+        "pvc-lost": ("data-db-1", "Available", "Retain"),
+        "pvc-old": ("db", "Bound", "Retain"),
+        "pvc-new": ("db", "Released", "Retain"),
+    }
+    assert list(demo.kubernetes.named(CLAIMS)) == ["data-db-0", "db"]
+    assert EXCHANGE not in str(pvs)
+    assert [shop.holder_of(volume) for volume in volumes] == [None] * 3
+    assert demo.kubernetes.named(ATTACHMENTS) == {}
+    assert "demo-old-1" not in demo.kubernetes.named(NODES)
+
+
+def _kill():
+    raise Killed
+
+
+@pytest.mark.parametrize("number", range(1, CHANGES + 1))
+def test_the_same_command_finishes_after_a_kill_at_any_change(
+    demo, shop, reconnect, monkeypatch, number
+):
+    volumes = _aged_snapshot(demo, shop)
+    arguments = ("--after-restore", "--yes", volumes[2].id)
+    _stop_after(demo, monkeypatch, number, _kill)
+    with pytest.raises(Killed):
+        reconnect(*arguments)
+
+    assert reconnect(*arguments).code == 0
+    _assert_reconnected(demo, shop, volumes)
+
+
+def test_one_run_reconnects_an_aged_snapshot(demo, shop, reconnect, monkeypatch):
+    volumes = _aged_snapshot(demo, shop)
+    changes = _stop_after(demo, monkeypatch, 0, _kill)
+
+    result = reconnect("--after-restore", volumes[2].id, typed="yes\n")
+
+    assert (result.code, len(changes)) == (0, CHANGES)
+    assert "demo-old-1" in result.output.partition("Type yes")[0]
+    assert "`pulumi up --refresh`" in result.output
+    _assert_reconnected(demo, shop, volumes)
+
+
+def test_ctrl_c_in_an_exchange_names_a_command_that_finishes_it(demo, shop, reconnect, monkeypatch):
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    volume = shop.volume()
+    shop.bound_volume("new")
+    _stop_after(demo, monkeypatch, 4, progress.interrupt)
+
+    result = reconnect(typed=f"{volume.id}\nyes\n")
+    assert (result.code, demo.kubernetes.named(CLAIMS)) == (1, {})
+    assert "`oxide reconnect`" in result.errors
+    progress._interrupted.clear()
+    assert "`oxide reconnect`" in demo.findings()[f"volume {volume.id}"]
+
+    assert reconnect(typed="yes\n").code == 0
+    assert demo.kubernetes.named(CLAIMS)["db"]["spec"]["volumeName"] == volume.name
+
+
+def test_only_nodes_without_a_server_are_deleted(demo, shop, reconnect):
+    _add_node(demo, "removed", "hcloud://1")
+    _add_node(demo, "without-controller", conditions=NOT_READY)
+    _add_node(demo, "dedicated", "hrobot://1", NOT_READY)
+    _add_node(demo, "at-home")
+    _add_node(demo, "unlabelled", f"hcloud://{shop.foreign_server().id}", NOT_READY)
+    demo.node(FIRST)["status"]["conditions"] = NOT_READY
+    shop.server(FIRST).power_off().wait_until_finished()
+    shop.pod("orphan", "none", "removed")
+    shop.pod("bystander", "none", FIRST)
+
+    assert reconnect("--after-restore", "--yes").code == 0
+
+    deleted = [f"{NODES}/removed", f"{SHOP}/pods/orphan", f"{NODES}/without-controller"]
+    assert demo.kubernetes.paths_of("DELETE") == deleted
+    assert demo.talos_calls.count(RESTART) == 1
+
+
+def test_the_kubelets_of_all_workers_and_cilium_are_restarted(demo, shop, reconnect):
+    labels = {"cluster": "demo", naming.NODE_GROUP_LABEL: "demo-batch"}
+    options = {"location": Location("nbg1"), "labels": labels, "networks": [shop.network]}
+    shop.cloud.servers.create("demo-batch-a", ServerType("cx33"), talos(shop.cloud), **options)
+    _add_node(demo, "demo-batch-a")
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert result.code == 0
+    assert demo.talos_calls.count(RESTART) == 3
+    assert "demo-cp" not in result.errors
+    assert f"{APPS}/daemonsets/cilium" in demo.kubernetes.paths_of("PATCH")
+
+
+def test_a_silent_worker_does_not_stop_the_other_steps(demo, shop, reconnect):
+    demo.machine(FIRST)["refuses"] = True
+    volume = shop.bound_volume(on=SECOND)
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, shop.holder_of(volume)) == (1, None)
+    assert f"{FIRST}: its kubelet was not restarted" in result.output
+
+
+def test_the_token_of_another_project_deletes_no_node(demo, shop, reconnect):
+    for server in shop.cloud.servers.get_all():
+        server.delete().wait_until_finished()
+
+    assert reconnect("--after-restore", "--yes").code == 1
+    assert demo.kubernetes.writes == []
+
+
+def test_a_healthy_cluster_with_kept_volumes_and_a_neighbour_is_not_changed(demo, shop, reconnect):
+    shop.bound_volume("new", on=FIRST)
+    shop.attachment(FIRST, pv="pvc-new")
+    shop.volume("of-the-first-installation")
+    shop.stateful_set("db", "data")
+    shop.volume("of-a-removed-replica", **{"pvc-name": "data-db-5"})
+    shop.pv(shop.volume("being-copied", on=SECOND), "Released", "Retain")
+    neighbour = shop.foreign_server()
+    neighbour.update(labels=naming.labels("staging", pool="worker", index=1))
+    shop.volume("neighbours", on=neighbour.name, cluster="staging")
+    shop.volume("namesakes", network="1")
+    shop.volume("own-drivers", on=neighbour.name, cluster=None, network=None)
+    before = demo.requests()
+
+    reconnect("--yes")
+
+    assert demo.kubernetes.writes == []
+    assert {route.split()[0] for route, _ in demo.requests().items() - before.items()} == {"GET"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("is_lost", "most"), [(False, 20), (True, 1400)])
+def test_300_volumes_stay_within_hetzners_rate_limit(demo, shop, reconnect, is_lost, most):
+    shop.stateful_set("db", "data")
+    for index in range(300):
+        claim = f"data-db-{index}"
+        volume = shop.volume(str(index), on=FIRST, **{"pvc-name": claim})
+        if not is_lost:
+            shop.pv(volume, claim=claim)
+            shop.attachment(FIRST, pv=volume.name, name=volume.name)
+    before = sum(demo.requests().values())
+
+    assert reconnect("--yes").code == 0
+
+    assert len(demo.kubernetes.named(PVS)) == 300
+    assert sum(demo.requests().values()) - before < most
