@@ -128,6 +128,8 @@ class Run:
 class Cli:
     """The pulumi command, as `oxide recover` calls it."""
 
+    stack = None
+
     def __init__(self, engine: Any, goals: tuple[Goal, ...]) -> None:
         self._engine = engine
         self._goals = goals

@@ -1,17 +1,22 @@
 """Finds the clusters in which a refresh would give a lost PVC an empty volume."""
 
+from collections.abc import Mapping
 from contextlib import suppress
+from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.findings.mismatches.check import has_lost_volumes
 from oxide_components.commands.findings.mismatches.comparison import Comparison, can_compare
+from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import OxideError
 
 
-def reconnect_commands(pulumi: PulumiCli) -> list[str]:
+def reconnect_commands(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> list[str]:
     """Return one command for each such cluster. One that cannot be checked blocks no repair."""
+    if not of_type(resources_of(deployment), "CloudCleanup"):
+        return []
     commands = []
     clusters = recorded_clusters(pulumi)
     for cluster in filter(can_compare, clusters):

@@ -136,7 +136,7 @@ def refresh_and_update(pulumi: PulumiCli, deployment: Mapping[str, Any], *, conf
     """Refresh what can be reached, then update the stack. Return the exit code."""
     is_reachable = wait_for_api(deployment)
     left_out = [] if is_reachable else ["--exclude", KUBERNETES_OBJECTS]
-    if is_reachable and (commands := reconnect_commands(pulumi)):
+    if is_reachable and (commands := reconnect_commands(pulumi, deployment)):
         print(
             "Kubernetes objects are not refreshed, because lost PVCs would get empty volumes. "
             f"Afterwards, run {' and '.join(commands)}",

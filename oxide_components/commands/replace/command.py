@@ -171,7 +171,7 @@ def _delete_node(target: Target) -> None:
 
 def _create_servers(pulumi: PulumiCli, rest: Request) -> None:
     deployment = exported(pulumi, "--show-secrets")
-    if provider_errors(deployment) or reconnect_commands(pulumi):
+    if provider_errors(deployment) or reconnect_commands(pulumi, deployment):
         code = refresh_and_update(pulumi, deployment, confirmed=rest.confirmed)
         resume = "`oxide recover`"
     else:

@@ -216,6 +216,8 @@ def test_the_api_is_checked_with_decrypted_kubeconfigs(pulumi, monkeypatch):
     assert ["stack export --show-secrets" in export for export in exports] == [True, True]
 
 
+# After Ctrl-C, `subprocess.run` waits only a quarter of a second for its child.
+@pytest.mark.filterwarnings("ignore:subprocess .* is still running:ResourceWarning")
 def test_no_update_starts_after_ctrl_c_in_the_preview(pulumi, monkeypatch):
     monkeypatch.setenv("INTERRUPTED", "--non-interactive")
 

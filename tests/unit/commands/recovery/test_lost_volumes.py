@@ -1,0 +1,32 @@
+"""`oxide recover` does not refresh Kubernetes objects while that would create empty volumes."""
+
+import pytest
+
+from oxide_components.commands.recovery import recover
+from oxide_components.commands.state.stack import PulumiCli, exported
+from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
+from tests.support.shop import FIRST, Shop
+
+
+@pytest.mark.parametrize("situation", ["lost", "reserved", "kept", "unknown"])
+def test_only_a_lost_volume_limits_the_refresh(demo, monkeypatch, capsys, situation):
+    shop = Shop(demo)
+    volume = shop.volume(on=None if situation == "kept" else FIRST)
+    if situation == "reserved":
+        shop.pv(volume, "Available")
+    if situation == "unknown":
+        demo.fault(
+            kind="error", method="GET", path="/volumes", status=404, code="not_found", count=0
+        )
+    # This writes the state for the `pulumi` script.
+    demo.status()
+    commands = []
+    monkeypatch.setattr(PulumiCli, "show", lambda _pulumi, *words: commands.append(words) or 0)
+    pulumi = PulumiCli(None)
+
+    assert recover.refresh_and_update(pulumi, exported(pulumi), confirmed=True) == 0
+
+    refresh, update = commands
+    assert update == ("up", "--yes")
+    assert (KUBERNETES_OBJECTS in refresh) == (situation == "lost")
+    assert ("`oxide reconnect`" in capsys.readouterr().out) == (situation == "lost")
