@@ -76,6 +76,12 @@ class Revision:
         return release
 
     @property
+    def is_manual(self) -> bool:
+        """Whether the `helm` command has made it. Pulumi's provider is another field manager."""
+        entries = self.metadata.get("managedFields") or ()
+        return {entry.get("manager", "").lower() for entry in entries} == {"helm"}
+
+    @property
     def is_complete(self) -> bool:
         """Whether Helm has applied the whole revision."""
         description = ""
@@ -88,13 +94,13 @@ class KnowsReleases:
     """The base class of a resource that records in a refresh which releases to apply again."""
 
     incomplete_releases: pulumi.Output[Mapping[str, str] | None]
-    """The last incomplete revision that any refresh has found, by release name."""
+    """The last incomplete or manual revision that any refresh has found, by release name."""
     refreshed_restores: pulumi.Output[int | None]
     """The number of the last restore that a refresh of the running cluster has seen."""
 
 
 def incomplete_releases(api: KubernetesApi) -> dict[str, str]:
-    """Describe the newest revision of each release in which that revision is not complete."""
+    """Describe each release's newest revision if Pulumi has not made and completed it."""
     selector = quote(f"owner=helm,status!={_SUPERSEDED}")
     revisions = map(Revision, api.items(f"{_SECRETS}?labelSelector={selector}"))
     newest = {
@@ -105,7 +111,7 @@ def incomplete_releases(api: KubernetesApi) -> dict[str, str]:
     return {
         name: f"revision {revision.number} of {revision.metadata['creationTimestamp']}"
         for name, revision in newest.items()
-        if not revision.is_complete
+        if revision.is_manual or not revision.is_complete
     }
 
 

@@ -19,7 +19,7 @@ def restore_count(kubeconfig: pulumi.Input[str] | None) -> pulumi.Output[Any]:
 
 async def release_description(release: str, kubeconfig: pulumi.Input[str] | None) -> Any:
     """
-    Return a release description that changes after an incomplete revision, and after a restore.
+    Return a release description that changes after an incomplete or manual revision, or a restore.
 
     The Kubernetes provider's refresh records the values of a pending or failed revision as applied,
     and misses added and removed keys. It does not read the description, so a new description makes

@@ -81,6 +81,7 @@ def test_helm_can_roll_back_to_the_previous_revision(stack: Stack) -> None:
     stack.helm("rollback", "-n", "kube-system", "cilium", "1", "--wait", "--timeout=2m")
 
     assert agent_config(stack)["debug"] == "false"
+    assert "Helm release cilium: its revision" in stack.diagnose().stdout
 
 
 @only_in_soak

@@ -5,7 +5,7 @@ import pytest
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from tests.support.certificates import kubeconfig
 from tests.support.engine import Engine
-from tests.support.stored_objects import StoredObjects
+from tests.support.stored_objects import SYSTEM, StoredObjects
 
 WANTED = {"cluster_name": "demo", "kubeconfig": kubeconfig(300)}
 SECOND = "revision 2 of 2026-01-02T12:00:00Z"
@@ -55,3 +55,22 @@ def test_an_earlier_failure_is_not_recorded(cluster: StoredObjects, engine: Engi
     engine.refresh()
 
     assert "incomplete_releases" not in engine.outputs
+
+
+@pytest.mark.parametrize(
+    ("managers", "is_recorded"),
+    [
+        (["Helm"], True),
+        (["helm"], True),
+        (["pulumi-resource-kubernetes"], False),
+        # As after `helm test`.
+        (["pulumi-resource-kubernetes", "Helm"], False),
+    ],
+)
+def test_a_revision_of_the_helm_command_is_recorded(cluster, engine, managers, is_recorded):
+    cluster.add_revision("hcloud-csi", 2, "deployed")
+    metadata = cluster.objects[f"{SYSTEM}/secrets/hcloud-csi.v2"]["metadata"]
+    metadata["managedFields"] = [{"manager": manager} for manager in managers]
+    engine.refresh()
+
+    assert ("incomplete_releases" in engine.outputs) == is_recorded
