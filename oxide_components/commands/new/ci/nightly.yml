@@ -27,6 +27,8 @@ jobs:
           persist-credentials: false
       - run: sh ci/install-tools
       - run: pulumi install
+        env:
+          GITHUB_TOKEN: ${{ github.token }} # for the Talos provider's download
       - run: bin/oxide firewall open --stack "$STACK" --hours 1
         id: open
       - run: bin/oxide plan --stack "$STACK" --refresh --detailed-exitcode

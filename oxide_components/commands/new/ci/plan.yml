@@ -30,6 +30,8 @@ jobs:
           persist-credentials: false
       - run: sh ci/install-tools
       - run: pulumi install
+        env:
+          GITHUB_TOKEN: ${{ github.token }} # for the Talos provider's download
       - run: bin/oxide plan --stack "$STACK" --markdown | tee "$RUNNER_TEMP/plan.md"
         shell: bash # with pipefail
       - name: Comment

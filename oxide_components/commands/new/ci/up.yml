@@ -25,6 +25,8 @@ jobs:
           persist-credentials: false
       - run: sh ci/install-tools
       - run: pulumi install
+        env:
+          GITHUB_TOKEN: ${{ github.token }} # for the Talos provider's download
       - run: bin/oxide firewall open --stack "$STACK"
         id: open
       - run: pulumi up --stack "$STACK" --yes --suppress-outputs

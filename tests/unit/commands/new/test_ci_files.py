@@ -43,6 +43,12 @@ def _steps(file: Path) -> list[dict[str, Any]]:
     return job["steps"]
 
 
+def test_only_the_download_of_plugins_gets_githubs_token(ci):
+    for file in ci.glob("*.yml"):
+        with_token = [step["run"] for step in _steps(file) if "GITHUB_TOKEN" in step.get("env", {})]
+        assert with_token == ["pulumi install"]
+
+
 def test_the_ci_files_are_inactive_and_marked_as_untried(ci: Path) -> None:
     assert [path.name for path in ci.parent.iterdir()] == ["ci"]
     for file in (*ci.glob("*.yml"), ci / "renovate.json"):
