@@ -4,7 +4,7 @@ import hashlib
 import os
 import re
 import tempfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +18,7 @@ from oxide_components.clients.kubernetes.api import (
 )
 from oxide_components.common.facts.versions import parse
 from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.paths import list_at
 from oxide_components.common.process.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
@@ -33,8 +34,17 @@ _CHANNEL: Final = "gateway.networking.k8s.io/channel"
 _SOURCE: Final = "https://raw.githubusercontent.com/kubernetes-sigs/gateway-api/{}/config/crd/{}/gateway.networking.k8s.io_{}.yaml"
 
 _OFFICIAL: Final = "kubernetes-sigs/gateway-api"
+_EXPERIMENTAL: Final = (
+    f"https://github.com/{_OFFICIAL}/releases/download/{{}}/experimental-install.yaml"
+)
 
-"""Matches a rejection by an admission policy, such as the one in the Gateway API's bundles."""
+_ALWAYS_V1: Final = ("gatewayclasses", "gateways", "grpcroutes", "httproutes")
+_NEEDED_AS_V1: Final[Mapping[str, Sequence[str]]] = {
+    "v1.3.0": _ALWAYS_V1,
+    "v1.4.1": _ALWAYS_V1,
+    "v1.6.1": (*_ALWAYS_V1, "backendtlspolicies", "referencegrants", "tlsroutes"),
+}
+"""Without their version v1, Cilium's operator starts no Gateway controller (`RequiredGVKs`)."""
 
 _CHECKSUMS: Final[Mapping[str, Mapping[str, str]]] = {
     "v1.3.0": {
@@ -115,7 +125,8 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
             return []
         reason = unavailable_reason(news.version, news.manifest or _OFFICIAL, news.urn)
         if reason is None and news.kubeconfig and is_known(news.kubeconfig):
-            reason = _denied_reason(news)
+            changes_cilium = olds is None or olds.version != news.version
+            reason = (changes_cilium and _outdated_reason(news)) or _denied_reason(news)
         return [reason] if reason else []
 
     def diff(self, olds: GatewayApiProps, news: GatewayApiProps) -> bool:
@@ -254,6 +265,34 @@ def _shown(source: str | None) -> str:
 
 class _DeniedError(OxideError):
     """An admission policy rejects a CRD that Cilium needs."""
+
+
+def _outdated_reason(props: GatewayApiProps) -> str | None:
+    """Name the CRDs that the cluster would keep, although Cilium cannot work with them."""
+    names = []
+    with suppress(OxideError):
+        api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
+        for definition in definitions(props.version, props.manifest, props.urn):
+            kind = definition["metadata"]["name"].partition(".")[0]
+            if kind in _NEEDED_AS_V1.get(props.version, ()) and _stays_without_v1(api, definition):
+                names.append(kind)
+    if not names:
+        return None
+    return (
+        f"the cluster's experimental Gateway API CRDs {', '.join(names)} lack the version v1, "
+        "without which Cilium serves no Gateway. Oxide does not replace them, because the standard "
+        "channel would remove fields. Run `kubectl apply --server-side --force-conflicts -f "
+        f"{_EXPERIMENTAL.format(props.version)}`, and then `pulumi up`"
+    )
+
+
+def _stays_without_v1(api: KubernetesApi, definition: Mapping[str, Any]) -> bool:
+    installed = api.call("GET", f"{DEFINITIONS}/{definition['metadata']['name']}")
+    if installed is None:
+        return False
+    present, wanted = (crd["metadata"].get("annotations") or {} for crd in (installed, definition))
+    served = [entry["name"] for entry in list_at(installed, "spec.versions") if entry["served"]]
+    return bool(_kept_reason(present, wanted)) and "v1" not in served
 
 
 def _denied_reason(props: GatewayApiProps) -> str | None:

@@ -242,3 +242,37 @@ def test_the_preview_applies_crds_only_as_a_dry_run(
 
     assert _refusals({}, news) == []
     assert [query.get("dryRun") for query in queries] == [["All"]]
+
+
+@pytest.mark.parametrize(
+    ("kind", "channel", "served", "old_version", "is_refused"),
+    [
+        ("referencegrants", "experimental", "v1beta1", None, True),
+        ("referencegrants", "experimental", "v1beta1", "v1.4.1", True),
+        ("referencegrants", "experimental", "v1beta1", "v1.6.1", False),
+        ("referencegrants", "experimental", "v1", None, False),
+        ("referencegrants", "standard", "v1beta1", None, False),
+        ("tcproutes", "experimental", "v1alpha2", None, False),
+    ],
+)
+def test_a_kept_crd_that_cilium_cannot_use_stops_only_a_change_of_cilium(
+    tmp_path, monkeypatch, kind, channel, served, old_version, is_refused
+):
+    def crd(version, channel, served):
+        annotations = {VERSION: version, CHANNEL: channel}
+        metadata = {"name": f"{kind}.gateway.networking.k8s.io", "annotations": annotations}
+        spec = {"versions": [{"name": served, "served": True}]}
+        return {"kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec}
+
+    monkeypatch.setattr(KubernetesApi, "call", lambda *_: crd("v1.4.1", channel, served))
+    file = tmp_path / "crds.yaml"
+    file.write_text(json.dumps(crd("v1.6.1", "standard", "v1")))
+    news = {
+        "version": "v1.6.1",
+        "manifest": str(file),
+        "kubeconfig": kubeconfig(300),
+        "restores": 1,
+    }
+    olds = {**news, "version": old_version, "restores": None} if old_version else {}
+
+    assert bool(_refusals(olds, news)) == is_refused
