@@ -2,6 +2,7 @@
 
 import os
 import re
+from collections.abc import Set
 from dataclasses import dataclass, field, replace
 
 from oxide_components.clients.hetzner.client import ERRORS
@@ -22,6 +23,8 @@ class Lookup:
     has_token: bool = False
     """Whether there is a token, here or in HCLOUD_TOKEN, that is not known to be wrong."""
     catalogue: Catalogue | None = None
+    unavailable: Set[tuple[str, str]] = frozenset()
+    """The server types and locations that Hetzner lists as out of stock. That is only a hint."""
     failure: str = ""
     """The reason why there is no catalogue."""
 
@@ -41,9 +44,10 @@ def look_up(draft: Draft, token: str) -> Lookup:
         if not re.fullmatch(r"\S{64}", hetzner.token):
             return Lookup(failure=f"Hetzner's tokens have 64 characters, unlike {source}")
         return Lookup(token=token, has_token=True, failure=without_credentials(str(error)))
+    unavailable = catalogue.sold_out if catalogue else frozenset()
     # Orders often succeed for types that Hetzner lists as unavailable.
     catalogue = catalogue and replace(catalogue, sold_out=frozenset())
-    return Lookup(token=token, has_token=True, catalogue=catalogue)
+    return Lookup(token=token, has_token=True, catalogue=catalogue, unavailable=unavailable)
 
 
 def check_token(draft: Draft, token: str) -> Lookup:

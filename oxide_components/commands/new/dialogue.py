@@ -13,7 +13,7 @@ from oxide_components.settings.parsing.unknown_keys import TOKEN
 from oxide_components.settings.schema.invalid_values import InvalidSettingError
 
 from . import questions
-from .account import ask_for_valid_token, check_token
+from .account import Lookup, ask_for_valid_token, check_token
 from .draft import Draft
 from .server_types import with_fallback, with_offered_types
 from .validation import validate
@@ -33,7 +33,7 @@ def complete(
         if not token:
             lookup = ask_for_valid_token(draft, lookup)
             validate(draft, lookup.catalogue, questions.unanswered(draft))
-        draft = _with_answers(draft, lookup.catalogue)
+        draft = _with_answers(draft, lookup)
     report(draft, lookup.catalogue)
     if lookup.failure:
         reason = f"The server types were not checked: {lookup.failure}"
@@ -54,11 +54,13 @@ def report(draft: Draft, catalogue: Catalogue | None) -> None:
             print(f"The cluster will cost {cost.total} {cost.currency} a month, without VAT.")
 
 
-def _with_answers(draft: Draft, catalogue: Catalogue | None) -> Draft:
+def _with_answers(draft: Draft, lookup: Lookup) -> Draft:
+    catalogue = lookup.catalogue
     draft = questions.with_location_and_counts(draft, catalogue)
     if catalogue:
         with suppress(InvalidSettingError):
-            draft = with_fallback(with_offered_types(draft, catalogue), catalogue)
+            draft = with_offered_types(draft, catalogue, lookup.unavailable)
+            draft = with_fallback(draft, catalogue, lookup.unavailable)
     return draft
 
 

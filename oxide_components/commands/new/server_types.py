@@ -1,6 +1,6 @@
 """Asks for a replacement of a server type that the location does not have, and for a fallback."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Sequence, Set
 from math import inf
 from string import digits
 from typing import Final
@@ -17,8 +17,10 @@ from .validation import examine, validate
 _SHOWN: Final = 6
 """Maximum number of server types to show in a table."""
 
+Unavailable = Set[tuple[str, str]]
 
-def with_offered_types(draft: Draft, catalogue: Catalogue) -> Draft:
+
+def with_offered_types(draft: Draft, catalogue: Catalogue, unavailable: Unavailable) -> Draft:
     """Ask for another type if Hetzner does not sell the default in the location."""
     keys = [key for key in TYPE_KEYS if not draft.has(key)]
     validate(draft, catalogue, unanswered=keys)
@@ -31,11 +33,14 @@ def with_offered_types(draft: Draft, catalogue: Catalogue) -> Draft:
         return draft
     default = [*_stand_ins(users[0], catalogue), *types][0]
     print(f"\nHetzner does not offer {pool.server_type} in {pool.location}. It offers:\n")
-    print(*_table([*dict.fromkeys([*types[:_SHOWN], default])], users, catalogue), sep="\n")
+    print(
+        *_table([*dict.fromkeys([*types[:_SHOWN], default])], users, catalogue, unavailable),
+        sep="\n",
+    )
     return draft.with_values(dict.fromkeys(keys, choose("Server type", default, types)))
 
 
-def with_fallback(draft: Draft, catalogue: Catalogue) -> Draft:
+def with_fallback(draft: Draft, catalogue: Catalogue, unavailable: Unavailable) -> Draft:
     """Show the price of the cheapest fallback of each family, and ask for one."""
     all_groups = _groups(validate(draft, catalogue).settings)
     for wanted in dict.fromkeys(group.pool.server_type for group in all_groups):
@@ -46,9 +51,13 @@ def with_fallback(draft: Draft, catalogue: Catalogue) -> Draft:
         cheapest: dict[str, str] = {}
         for name in stand_ins:
             cheapest.setdefault(name.rstrip(digits), name)
+        location = users[0].pool.location
+        in_stock = [name for name in stand_ins if (name, location) not in unavailable]
+        proposal = in_stock[:1] if (wanted, location) in unavailable else []
+        shown = dict.fromkeys([wanted, *cheapest.values(), *proposal])
         print(f"\nIf Hetzner refuses an order of {wanted}, that server can get another type:\n")
-        print(*_table([wanted, *cheapest.values()], users, catalogue), sep="\n")
-        answer = choose(f"Fallback type for {wanted}", "none", [*stand_ins, "none"])
+        print(*_table(list(shown), users, catalogue, unavailable), sep="\n")
+        answer = choose(f"Fallback type for {wanted}", [*proposal, "none"][0], [*stand_ins, "none"])
         if answer != "none":
             draft = draft.with_values({"fallbackServerTypes[0]": answer})
     return draft
@@ -76,12 +85,16 @@ def _stand_ins(group: Group, catalogue: Catalogue) -> list[str]:
     return [name for name in types if catalogue.can_stand_in(name, wanted)]
 
 
-def _table(types: Sequence[str], users: Sequence[Group], catalogue: Catalogue) -> Iterator[str]:
+def _table(
+    types: Sequence[str], users: Sequence[Group], catalogue: Catalogue, unavailable: Unavailable
+) -> Iterator[str]:
     count = sum(len(group.names) for group in users)
     currency = catalogue.billing.currency if catalogue.billing else ""
-    yield f"  type   cores  memory  {f'{currency} a month':>12}  {f'{count} of them':>10}"
+    yield f"  type   cores  memory  {f'{currency} a month':>12}  {f'{count} of them':>10}  listed as"
     for name in types:
-        price = catalogue.prices.get((name, users[0].pool.location), inf)
+        offer = name, users[0].pool.location
+        price = catalogue.prices.get(offer, inf)
+        stock = "unavailable" if offer in unavailable else "available"
         size = f"{catalogue.cores[name]:>5}  {catalogue.memory[name]:>3g} GB"
-        yield f"  {name:<5}  {size}  {price:>12.2f}  {count * price:>10.2f}"
+        yield f"  {name:<5}  {size}  {price:>12.2f}  {count * price:>10.2f}  {stock}"
     yield ""

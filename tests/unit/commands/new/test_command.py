@@ -447,13 +447,13 @@ def test_the_initial_settings_have_room_for_100_nodes() -> None:
 @pytest.mark.parametrize(
     ("options", "answers", "chosen"),
     [
-        ([], ["", ""], {}),
+        ([], ["", "none"], {}),
         ([], ["", "cx43"], {"fallbackServerTypes[0]": "cx43"}),
         ([], ["", "cpx12", "cax31", " CPX42"], {"fallbackServerTypes[0]": "cpx42"}),
-        ([], ["mars", "abc1", "Helsinki", ""], {"location": "hel1"}),
+        ([], ["mars", "abc1", "Helsinki", "none"], {"location": "hel1"}),
         (["-clocation=fsn1"], [""], {"location": "fsn1"}),
         (["-cfallbackServerTypes[0]=cpx32"], [""], {"fallbackServerTypes[0]": "cpx32"}),
-        (["-cworkerServerType=cax21"], ["ash", "", "", ""], {"workerServerType": "cax21"}),
+        (["-cworkerServerType=cax21"], ["ash", "", "none", ""], {"workerServerType": "cax21"}),
         (
             ["-ccontrolPlaneLocations=hil"],
             ["hil", "cx33", "cpx31", ""],
@@ -471,19 +471,21 @@ def test_the_answers_set_the_location_a_different_type_and_a_fallback(
 
 
 @pytest.mark.slow
-def test_the_prompts_ignore_hetzners_stock_list_and_show_fallback_prices(
-    user: User, capsys: pytest.CaptureFixture[str]
-) -> None:
-    screens = []
-    for location in ("nbg1", "fsn1"):
-        assert user.new(answers=[TOKEN, location, "", "", "cpx32"]) == 0
-        screens.append(capsys.readouterr().out.partition("Installing")[0])
-        shutil.rmtree(user.project)
+@pytest.mark.parametrize("location", ["nbg1", "fsn1"])
+def test_a_fallback_is_proposed_only_for_a_type_that_is_listed_as_unavailable(
+    user, capsys, location
+):
+    assert user.new(answers=[TOKEN, location, "", "", ""]) == 0
 
-    assert screens[0] == screens[1]
-    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", screens[0])
-    assert "will cost 44.95 to 179.95 EUR" in screens[0]
-    assert "sold out" not in screens[0]
+    screen = capsys.readouterr().out.partition("Installing")[0]
+    stock = dict(re.findall(r"^  (\w+) .* (\w*available)$", screen, re.MULTILINE))
+    fallback = user.chosen_settings.get("fallbackServerTypes[0]")
+    assert (stock["cx33"], stock.get(fallback)) == {
+        "fsn1": ("available", None),
+        "nbg1": ("unavailable", "available"),
+    }[location]
+    assert re.search(r"cpx32 +4 +8 GB +35.49 +177.45", screen)
+    assert "warning" not in screen
 
 
 def test_new_without_a_terminal_prints_the_cost_and_uses_defaults(
