@@ -293,3 +293,8 @@ def is_lost(error: Exception) -> bool:
     if isinstance(error, InstallerFailedError):
         return False
     return isinstance(error, TalosError) and bool(_LOST.search(str(error)))
+
+
+def is_refused(error: Exception) -> bool:
+    """Return whether the host has rejected the connection. Hetzner's firewall only drops them."""
+    return "connection refused" in str(error)

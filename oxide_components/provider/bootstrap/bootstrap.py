@@ -28,7 +28,7 @@ from oxide_components.clients.talos.bootstrap import (
     bootstrap_etcd,
     has_rejected_snapshot,
 )
-from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.node_api import TalosNode, is_refused
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import log_info, log_progress, log_warning, wait_until
@@ -68,7 +68,7 @@ _MAYBE_LOCKED_OUT = (
 """A firewall that drops all traffic cannot be distinguished from servers that are down."""
 
 _MAYBE_NOT_BOOTED = (
-    ". If a server's console at Hetzner shows that Talos has not booted, set a different "
+    ". If a server's console at Hetzner shows that Talos still does not boot, set a different "
     "controlPlaneServerType and run `pulumi up` again. If a patch or the image is the cause, "
     f"{DESTROY}. Create it again with the corrected settings"
 )
@@ -203,6 +203,7 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
     """
     answers: dict[str, bool] = {}
     checked_servers: set[str] = set()
+    errors: dict[str, TalosError] = {}
     has_data = etcd.has_data_unless_resetting if props.restore_from else etcd.has_data
     power_check_time = time.monotonic() + POWER_CHECK_AFTER
 
@@ -216,14 +217,19 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
                     return None
             except TalosError as error:
                 reason = reason or f"{node.name}: {error}"
+                errors[node.name] = error
                 if node.name not in checked_servers and time.monotonic() >= power_check_time:
                     checked_servers.add(node.name)
                     _power_on_server(props, node.name, is_new=is_new)
         return reason
 
     def hint() -> str:
-        advice = _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not answers else ""
-        return advice + _boot_advice(props, checked_servers - answers.keys()) if is_new else advice
+        is_reachable = answers or any(map(is_refused, errors.values()))
+        lockout = (
+            _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not is_reachable else ""
+        )
+        silent = [node.name for node in props.control_planes if node.name not in answers]
+        return _boot_advice(props, silent, lockout) if is_new else lockout
 
     wait_until(
         "the control planes", props.urn, BOOT_TIMEOUT, unreachable_reason, interval=1, hint=hint
@@ -231,14 +237,17 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
     return next((name for name in answers if answers[name]), None)
 
 
-def _boot_advice(props: BootstrapProps, silent: set[str]) -> str:
+def _boot_advice(props: BootstrapProps, silent: Sequence[str], lockout: str) -> str:
     with suppress(HetznerError):
         servers = Project.of(props.run, props.cluster_name).by_node()
-        for name in sorted(silent & servers.keys()):
+        for name in sorted(servers.keys() & silent):
             wanted = Handovers.of(props).wanted(name)
             if wanted and not wanted.accepts(servers[name].server_type.name):
-                return f". {name} still has its old server type. Run `pulumi up` again to change it"
-    return _MAYBE_NOT_BOOTED
+                return f"{lockout}. {name} still has its old server type. Run `pulumi up` again to change it"
+    resets = " && ".join(f"hcloud server reset {name}" for name in silent)
+    return (
+        f". A first boot can hang: run `{resets}`, and then `pulumi up`{lockout}{_MAYBE_NOT_BOOTED}"
+    )
 
 
 def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: str | None) -> None:

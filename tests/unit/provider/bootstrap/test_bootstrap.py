@@ -241,6 +241,19 @@ def test_the_error_omits_admin_cidrs_for_a_private_or_partly_reachable_cluster(
     assert "adminCidrs" not in str(raised.value)
 
 
+def test_a_first_boot_that_hangs_gets_a_reset_and_no_lockout_as_advice(talos):
+    refusal = "error: dial tcp 192.0.2.1:50000: connect: connection refused"
+    talos.answer({"10.0.0.11 list /var/lib/etcd": refusal})
+    props = _props()
+    del props["control_planes"][1:]
+
+    with pytest.raises(OxideError) as raised:
+        DictLifeCycle(BootstrapLifeCycle()).create(props)
+
+    assert str(raised.value).split("`")[1] == "hcloud server reset demo-cp-1"
+    assert "adminCidrs" not in str(raised.value)
+
+
 @pytest.mark.parametrize("member", [1, 2, 3])
 def test_the_bootstrap_is_skipped_if_any_control_plane_has_etcd_data(
     talos: FakeTalos, member: int
@@ -474,7 +487,7 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
     assert talos.calls("bootstrap") == [f"10.0.0.11 bootstrap --recover-from=./etcd.db{flags}"]
     assert messages == [
         "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`. "
-        "Before you refresh the stack, follow docs/restore.md#after-a-restore"
+        "Before you refresh the stack, run `oxide reconnect --after-restore` (docs/restore.md#after-a-restore)"
     ]
 
 
