@@ -79,6 +79,7 @@ def _client(bucket: Bucket, address: str) -> Iterator[Any]:
     """Yield an S3 client. Raise S3 errors as OxideError, with `address` but no credentials."""
     # Import lazily: boto3 takes half a second to load.
     import boto3
+    from boto3.exceptions import RetriesExceededError
     from botocore.config import Config
     from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
 
@@ -106,5 +107,7 @@ def _client(bucket: Bucket, address: str) -> Iterator[Any]:
             f"{address}: no credentials; set accessKey and secretKey of the bucket, or "
             "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment"
         ) from None
+    except RetriesExceededError:
+        raise OxideError(f"{address}: the download keeps breaking; try again") from None
     except (BotoCoreError, ClientError, OSError) as error:
         raise OxideError(f"{address}: {error}") from None

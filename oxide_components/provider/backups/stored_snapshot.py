@@ -69,7 +69,7 @@ def snapshot_file(backup: BackupSettings) -> str | None:
 
 def confirm_snapshot(file: str, cluster_name: str) -> None:
     """
-    Log the line without which the manual lets nobody erase etcd.
+    Log that the snapshot is usable.
 
     The program logs it, because the preview of a broken cluster may never reach `Bootstrap`.
     """

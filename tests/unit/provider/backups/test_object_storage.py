@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import OxideError
-from oxide_components.provider.backups.object_storage import keep
+from oxide_components.provider.backups.object_storage import fetch, keep
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.support.object_storage import (
     ACCESS_KEY,
@@ -153,3 +153,18 @@ def test_an_upload_that_is_corrupted_is_not_stored(storage: ObjectStorage, file:
         keep(file, _bucket(storage))
 
     assert storage.buckets["backups"] == {}
+
+
+def test_a_download_that_keeps_breaking_is_an_error_of_oxide(storage, file, tmp_path, monkeypatch):
+    def break_off(handler):
+        handler.send_response(200)
+        handler.send_header("Content-Length", str(len(CONTENT)))
+        handler.end_headers()
+        handler.wfile.write(CONTENT[:1000])
+        handler.close_connection = True
+
+    keep(file, _bucket(storage))
+    monkeypatch.setattr(storage.RequestHandlerClass, "do_GET", break_off)
+
+    with pytest.raises(OxideError, match="try again"):
+        fetch(f"s3://backups/{file.name}", _bucket(storage), tmp_path / "copy.db")
