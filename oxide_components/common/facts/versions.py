@@ -16,6 +16,9 @@ The default version of the Helm chart hcloud-cloud-controller-manager. Source: t
 kubermatic/kubeone, and public installation scripts that name this chart, December 2026.
 """
 
+OLDEST_HCLOUD_CCM: Final = "1.30.1"
+"""Older ones crash without the servers' `datacenter`, which Hetzner removed in July 2026."""
+
 HCLOUD_CSI_CHART_VERSION: Final = "2.24.3"
 """
 The default version of the Helm chart hcloud-csi, which has the version of its driver. Source: the

@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
+from oxide_components.common.facts.versions import OLDEST_HCLOUD_CCM, parse, version_of
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.common.formats.translation import translated_patches
@@ -39,6 +40,20 @@ def addon_problems(settings: Settings) -> Iterator[Problem]:
         if isinstance(chart := settings.addons.given(addon.name), Chart):
             yield from _source_problems(f"addons.{addon.key}", chart)
             yield from _value_problems(f"addons.{addon.key}.values", chart, settings)
+    yield from _old_controller_warning(settings)
+
+
+@check
+def _old_controller_warning(settings: Settings) -> Iterator[Problem]:
+    chart = settings.addons.cloud_controller
+    # A local chart ignores the version, and the values can select another image.
+    if not chart or os.path.isdir(chart.chart) or value_at(chart.values, "image.tag"):
+        return
+    version = parse(chart.version)
+    if version and version.numbers < version_of(OLDEST_HCLOUD_CCM).numbers:
+        reason = "crashes with today's Hetzner API, so it initializes no node and updates no load balancer"
+        fix = f"use {OLDEST_HCLOUD_CCM} or newer, or remove the key"
+        yield Problem("addons.cloudController.version", chart.version, reason, fix, level=WARNING)
 
 
 @check
