@@ -27,6 +27,10 @@ def delete_node_of(api: KubernetesApi, name: str, server_id: str) -> None:
 def delete_with_pods(api: KubernetesApi, name: str) -> None:
     """Delete the pods too, because the next Node can get a different pod CIDR."""
     api.delete_node(name)
+    delete_pods_on(api, name)
+
+
+def delete_pods_on(api: KubernetesApi, name: str) -> None:
     for pod in api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
         api.call("DELETE", "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"]))
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.stale_nodes import delete_pods_on
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
@@ -68,6 +69,8 @@ class Revival:
         elif self._missing_since is None:
             self._missing_since = now
         elif now - self._missing_since >= REGISTRATION_TIMEOUT:
+            # The new Node can get another pod CIDR.
+            delete_pods_on(self._api, self._name)
             self._machine.run_once("service", "kubelet", "restart")
             remedy = "its kubelet was restarted to register the node again"
             log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {remedy}")

@@ -4,6 +4,7 @@ import re
 from contextlib import nullcontext
 from datetime import timedelta
 from typing import Any
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 
@@ -309,10 +310,16 @@ def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
     cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     restarted = _delete_node(cluster, name, monkeypatch)
+    cluster.fake.pdb_blocked = {"demo-cp-1", "demo-worker-1"}
+    call = Mock(wraps=cluster.fake.call)
+    call.side_effect = lambda method, *_: None if method == "DELETE" else DEFAULT
+    monkeypatch.setattr(cluster.fake, "call", call)
 
     update(cluster, name, **config(name, **LABELS))
 
     assert restarted == [name]
+    deleted = [entry.args[1] for entry in call.call_args_list if entry.args[0] == "DELETE"]
+    assert deleted == [f"/api/v1/namespaces/default/pods/pod-on-{name}"]
     assert cluster.messages == [
         f"{name} had no Node object in Kubernetes; its kubelet was restarted to register the node again"
     ]
