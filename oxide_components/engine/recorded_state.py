@@ -10,6 +10,8 @@ from pulumi.runtime import rpc
 from pulumi.runtime.proto.resource_pb2 import ResourceInvokeRequest
 from pulumi.runtime.settings import get_monitor, grpc_error_to_exception
 
+from oxide_components.common.private_names import require
+
 from .program_data import program_data
 
 State = Mapping[str, Mapping[str, Any]]
@@ -56,6 +58,8 @@ async def _resources_of(stack: str) -> State:
     )
     request.args["stackName"] = stack
     monitor: Any = get_monitor()
+    require("pulumi", monitor, "Invoke")
+    require("pulumi", rpc, "deserialize_properties_unwrap_secrets")
     response = await asyncio.to_thread(monitor.Invoke, request)
     values, _ = rpc.deserialize_properties_unwrap_secrets(getattr(response, "return"))
     return values.get("outputs") or {}

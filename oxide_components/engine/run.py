@@ -15,7 +15,10 @@ class Run:
     account: Account = field(default_factory=Account)
     """The provider's token and endpoint. Pulumi starts one plugin process for each provider."""
     has_program: bool = False
-    """Whether the program runs: true in a preview or update, false in a destroy or refresh."""
+    """
+    Whether Pulumi has checked a resource, as in each preview and update. It is also true in a
+    refresh or destroy with `--run-program`, so use `NodeProps.is_refresh` where that matters.
+    """
     is_protected: bool = False
     """Whether the provider's cluster has the setting `deletionProtection`."""
     _instances: dict[tuple[type, str], Any] = field(default_factory=dict, repr=False)

@@ -205,8 +205,8 @@ def _resumption(effects: Set[Effect]) -> list[PlannedChange]:
 
 
 def _announce(news: NodeProps, description: str, effect: Effect) -> None:
-    """A refresh has no kubeconfig, and compares with settings that may have changed since."""
-    if news.kubeconfig:
+    """A refresh compares with the last update's settings, which may have changed since."""
+    if not news.is_refresh:
         announce(news.urn, description, effect)
 
 

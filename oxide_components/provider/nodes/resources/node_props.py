@@ -43,6 +43,11 @@ class NodeProps(NodeInputs):
     """Output: whether the other outputs are in doubt, after a failed update or a refresh."""
 
     @property
+    def is_refresh(self) -> bool:
+        """Whether this is a refresh or destroy, in which the node gets no credentials."""
+        return not self.kubeconfig
+
+    @property
     def wanted(self) -> WantedNode:
         """The machine config is empty if the run excludes `NodeConfig`, as `--target` can."""
         own = WantedNode(
