@@ -38,7 +38,7 @@ NOT_RUN = {
     r"pulumi stack rm": "soak_leaving_oxide.py::test_a_cluster_outlives_its_stack",
     r"pulumi cancel": "it would end the run of a test",
     r"uv (add|run oxide init)": "test_existing_program.py::test_an_existing_program_gets_the_composed_cluster_of_the_readme",
-    r'pulumi install|eval "\$\(\.venv/bin/oxide ': "test_existing_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
+    r'pulumi install|pulumi config set podCidr |eval "\$\(\.venv/bin/oxide ': "test_existing_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
     r'(LAB_NODES=real )?make |eval "\$\(make ': "it starts and stops the lab that tests run in",
     r"\.venv/bin/python -m lab rehearse": "test_rehearsal.py::test_the_rehearsal_names_the_pod_that_blocks_the_drain",
     r"pulumi stack change-secrets-provider": "the fixture `stack` runs it with another provider",

@@ -15,7 +15,7 @@ from tests.support.etcd_files import SNAPSHOT
 from tests.support.recipes import code
 
 (COMPOSED,) = code((ROOT / "README.md").read_text(), "python")
-SETTINGS = {"workers": 5, "talos": {"diskEncryption": True}}
+SETTINGS = {"workers": 5, "talos": {"workloadIsolation": True}}
 PATCH = {"machine": {"sysctls": {"vm.swappiness": "1"}}}
 
 
@@ -47,14 +47,14 @@ def test_only_the_first_update_warns_of_unread_settings(tmp_path):
     mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": identity.inputs["history"]}})
     second = testing.run("__main__.py", config=SETTINGS, mocks=mocks)
 
-    assert _paths(first.warnings) == ["workers, talos.diskEncryption"]
+    assert _paths(first.warnings) == ["workers, talos.workloadIsolation"]
     assert _paths(second.warnings) == []
 
 
 @pytest.mark.parametrize(
     ("settings", "arguments", "path"),
     [
-        (SETTINGS, {"workers": 5}, "talos.diskEncryption"),
+        (SETTINGS, {"workers": 5}, "talos.workloadIsolation"),
         ({"controlPlanes": 3}, {"control_planes": 1}, "controlPlanes"),
         ({"adminCidrs": ["192.0.2.1"]}, {}, "adminCidrs"),
         ({"addons": {"metricsServer": True}}, {}, "addons.metricsServer"),

@@ -1,0 +1,84 @@
+"""The manual's sample programs make the same permanent choices as `oxide new`."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import pytest
+import yaml
+
+import oxide_components as oxide
+from oxide_components import testing
+from oxide_components.commands.manual import look_up
+from oxide_components.commands.new.first_settings import first_settings
+from tests.support import ROOT
+from tests.support.recipes import code
+
+TEMPLATE = (ROOT / "template" / "__main__.py").read_text()
+APP_SETTINGS = {"app:proxy": "http://proxy.example.com", "app:token": "t" * 64}
+PERMANENT_FIELDS = (
+    "access",
+    "control_subnet_cidr",
+    "network_cidr",
+    "node_cidr_mask_size",
+    "pod_cidr",
+    "routing_mode",
+    "service_cidr",
+    "worker_access",
+    "worker_subnet_cidr",
+)
+
+
+def _nested(settings: Mapping[str, str]) -> dict[str, Any]:
+    """Return the config that `pulumi config set --path` writes."""
+    config: dict[str, Any] = {}
+    for path, value in settings.items():
+        *parents, key = path.split(".")
+        group = config
+        for parent in parents:
+            group = group.setdefault(parent, {})
+        group[key] = yaml.safe_load(value)
+    return config
+
+
+def _choices(program: str, config: Mapping[str, Any]) -> dict[str, set[Any]]:
+    """Return the permanent values of a program's clusters, and their nodes' disk encryption."""
+    run = testing.run(lambda: exec(program, {"oxide": oxide}), config=config)  # noqa: S102
+    clusters = run.of_type("oxide:index:ClusterIdentity")
+    servers = [server.inputs for server in run.of_type("hcloud:index/server:Server")]
+    return {
+        **{field: {cluster.inputs[field] for cluster in clusters} for field in PERMANENT_FIELDS},
+        "is_encrypted": {"luks2" in node["userData"] for node in servers if "userData" in node},
+    }
+
+
+@pytest.fixture(scope="module")
+def of_oxide_new():
+    return _choices(TEMPLATE, _nested(first_settings({})))
+
+
+@pytest.mark.parametrize(
+    ("section", "index"),
+    [
+        ("README.md#use-the-components", 0),
+        ("docs/components.md#compose-a-cluster", 0),
+        ("docs/components.md#pass-outputs-as-arguments", 0),
+        ("docs/project.md#passing-settings-in-code", 0),
+        ("docs/project.md#several-clusters", 0),
+        ("docs/project.md#several-clusters", 1),
+    ],
+)
+def test_a_sample_with_arguments_makes_the_choices_of_oxide_new(section, index, of_oxide_new):
+    program = code(look_up(section), "python")[index]
+
+    assert _choices(program, APP_SETTINGS) == of_oxide_new
+
+
+def test_the_sample_that_reads_settings_gets_them_before_its_first_update(of_oxide_new):
+    (program,) = code(look_up("docs/project.md#the-files"), "python")
+    steps = look_up("docs/project.md#creating-scaling-and-destroying-the-cluster")
+    before_update = steps.partition("    pulumi up")[0]
+    settings = re.findall(r"pulumi config set (?:--path )?([\w.]+) (\S+)", before_update)
+
+    assert _choices(program, _nested(dict(settings))) == of_oxide_new
+    assert _choices(program, {}) != of_oxide_new
