@@ -89,3 +89,8 @@ def test_every_page_is_in_the_readme() -> None:
 )
 def test_the_citations_of_released_versions_lead_to_the_restore_page(section):
     assert "](restore.md" in look_up(f"docs/backups.md{section}")
+
+
+@pytest.mark.parametrize("section", [", Destroying", "#destroying-a-broken-cluster"])
+def test_the_citations_of_released_versions_lead_to_the_destroy_page(section):
+    assert "](destroy.md" in look_up(f"docs/operations.md{section}")

@@ -72,7 +72,7 @@ def _protection_refusal(
         return (
             "Nothing was deleted, because the cluster has deletion protection. To disable it, set "
             "deletionProtection to false and run `pulumi up`. If the cluster is down, see "
-            "docs/operations.md#destroying-a-broken-cluster"
+            "docs/destroy.md#destroying-a-broken-cluster"
         )
     return None if is_left_to_preview else _protected_resources_refusal(command, state)
 

@@ -130,7 +130,7 @@ class CsiAddon(Chart):
     """
     Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS.
     `pulumi destroy` deletes the LUKS passphrase, so save it first if you keep the volumes
-    (docs/operations.md, Destroying).
+    (docs/destroy.md).
     """
     default_storage_class: StorageClass = VOLUMES
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""

@@ -1,4 +1,4 @@
-"""The steps of "Leaving Oxide" in docs/operations.md."""
+"""The steps of "Leaving Oxide" in docs/destroy.md."""
 
 from collections.abc import Callable
 
