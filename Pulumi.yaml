@@ -32,7 +32,7 @@ config:
     description: Hetzner server type of the control planes. cax types are Arm, all others x86. A change drains the nodes.
   workers:
     default: 2
-    description: Number of workers in the default pool, which is named worker.
+    description: Size of the default pool, which is named worker. The pool has this many workers, minus those in workersWithout.
   workersWithout:
     default: []
     description: 'Workers to remove from the default pool, by the number at the end of their names. For example, workers: 3 with [2] in this setting keeps workers 1 and 3.'

@@ -507,9 +507,9 @@ class BackupDict(TypedDict, total=False):
     """
     restore_from: str | None
     """
-    The etcd snapshot to restore into a new cluster, or into one that has lost all control planes: a
-    path relative to the project, or a URL such as `s3://my-backups/prod/latest`. Remove the setting
-    after the restore.
+    The etcd snapshot to restore into a new cluster, or into one whose control planes are all lost
+    or wiped: a path relative to the project, or a URL such as `s3://my-backups/prod/latest`. Remove
+    the setting after the restore.
     """
     age_key_file: str | None
     """
@@ -536,8 +536,8 @@ class CredentialDict(TypedDict, total=False):
     generation: int | None
     """
     Counter for rotating the Talos and Kubernetes CAs, 1 to 999. Increase it to start a rotation,
-    which takes three runs of `pulumi up`. The number cannot be lowered or removed afterwards.
-    Default: `1`.
+    which cannot be cancelled or undone, and takes three runs of `pulumi up`. The number cannot be
+    lowered or removed afterwards. A change restarts Cilium. Default: `1`.
     """
 
 
@@ -573,7 +573,10 @@ class ClusterDict(TypedDict, total=False):
     the nodes. Default: `cx33`.
     """
     workers: int | None
-    """Number of workers in the default pool, which is named `worker`. Default: `2`."""
+    """
+    Size of the default pool, which is named `worker`. The pool has this many workers, minus those
+    in `workers_without`. Default: `2`.
+    """
     workers_without: Sequence[int] | None
     """
     Workers to remove from the default pool, by the number at the end of their names. For example,

@@ -301,8 +301,8 @@ class BackupSettings(SettingsGroup):
     """
     restore_from: str | None = None
     """
-    The etcd snapshot to restore into a new cluster, or into one that has lost all control planes
-    (docs/restore.md): a path relative to the project, or a URL such as
+    The etcd snapshot to restore into a new cluster, or into one whose control planes are all lost
+    or wiped (docs/restore.md): a path relative to the project, or a URL such as
     `s3://my-backups/prod/latest`. Remove the setting after the restore.
     """
     age_key_file: kinds.Path | None = None
@@ -331,8 +331,8 @@ class CredentialSettings(SettingsGroup):
     generation: kinds.Generation = 1
     """
     Counter for rotating the Talos and Kubernetes CAs, 1 to 999. Increase it to start a rotation,
-    which takes three runs of `pulumi up` (docs/rotation.md). The number cannot be lowered or
-    removed afterwards.
+    which cannot be cancelled or undone, and takes three runs of `pulumi up` (docs/rotation.md). The
+    number cannot be lowered or removed afterwards. A change restarts Cilium.
     """
 
 
@@ -374,7 +374,10 @@ class Settings(SettingsGroup):
     the nodes.
     """
     workers: kinds.Count = 2
-    """Number of workers in the default pool, which is named `worker`."""
+    """
+    Size of the default pool, which is named `worker`. The pool has this many workers, minus those
+    in `workersWithout`.
+    """
     workers_without: tuple[kinds.NodeNumber, ...] = ()
     """
     Workers to remove from the default pool, by the number at the end of their names. For example,
