@@ -54,6 +54,7 @@ NOT_RUN = {
     r"kubectl (.* )?logs\b": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
     r"kubectl -n NAMESPACE delete pv/": "the cluster has no PVC",
+    r"kubectl delete pods -A ": "it is for a node without a Node object",
     r"kubectl delete node": "the node registers again with its next boot only",
     r"talosctl .* (config new|list /var/log)\b": "test_real_nodes.py::test_the_documented_talosctl_commands_succeed",
     r"pulumi refresh --preview-only": "it conflicts with PULUMI_SKIP_CONFIRMATIONS, which the other commands need",
