@@ -45,10 +45,11 @@ def _choices(program: str, config: Mapping[str, Any]) -> dict[str, set[Any]]:
     """Return the permanent values of a program's clusters, and their nodes' disk encryption."""
     run = testing.run(lambda: exec(program, {"oxide": oxide}), config=config)  # noqa: S102
     clusters = run.of_type("oxide:index:ClusterIdentity")
-    servers = [server.inputs for server in run.of_type("hcloud:index/server:Server")]
+    # The mocks omit the VolumeConfig documents, but the history lists the enabled protections.
+    histories = [cluster.inputs["history"].split() for cluster in clusters]
     return {
         **{field: {cluster.inputs[field] for cluster in clusters} for field in PERMANENT_FIELDS},
-        "is_encrypted": {"luks2" in node["userData"] for node in servers if "userData" in node},
+        "is_encrypted": {"talos.diskEncryption" in history for history in histories},
     }
 
 
