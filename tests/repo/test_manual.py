@@ -28,7 +28,6 @@ SYMPTOMS = [
 PRINTED_BY_OTHERS = {
     "the shell": ["cannot execute: required file not found", "bad interpreter"],
     "Pulumi": [
-        "no stack selected",
         "passphrase must be set",
         "currently locked by",
         "Another update is currently in progress",
@@ -85,7 +84,6 @@ PRINTED_BY_OTHERS = {
         "violates PodSecurity",
         "ImagePullBackOff",
         "Terminating",
-        "Metrics API not available",
         "no storage class is set",
         "waiting for first consumer",
         "Waiting for detach",
