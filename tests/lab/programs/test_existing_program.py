@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
+from oxide_components.commands.manual import look_up
 from tests.lab.helpers.packages import copied_package, git_repository, git_server, wheel_of_checkout
 from tests.lab.helpers.stacks import TRACEBACK, Stack, ready_rows, run_shell
 from tests.support import ROOT
@@ -84,8 +85,8 @@ def _two_commands(toolchain: str, source: str) -> list[str]:
     return [f"echo {shlex.quote(line)} >> {file} && {install}", init]
 
 
-def _composed_example(control_planes: int, workers: int) -> str:
-    (program,) = code(_section(README, "Use the components"), "python")
+def _composed_example(section: str, control_planes: int, workers: int) -> str:
+    program = code(look_up(section), "python")[0]
     for printed, for_the_lab in {
         "203.0.113.7": "127.0.0.0/8",
         '"count": 3': f'"count": {control_planes}',
@@ -132,7 +133,9 @@ def test_an_existing_program_gets_the_composed_cluster_of_the_readme(
     _run(lab, project, f"pulumi stack init {name}", "pulumi up --skip-preview")
     own_id = _run(lab, project, "pulumi stack output own")
     counts = (3, 2) if SOAK else (1, 1)
-    (project / "__main__.py").write_text(OWN_RESOURCE + _composed_example(*counts))
+    (project / "__main__.py").write_text(
+        OWN_RESOURCE + _composed_example("README.md#use-the-components", *counts)
+    )
     add, init = _two_commands(toolchain, source)
     try:
         _run(lab, project, add)
@@ -149,6 +152,18 @@ def test_an_existing_program_gets_the_composed_cluster_of_the_readme(
         assert _run(lab, project, "pulumi stack output own") == own_id
     finally:
         Stack(lab, project, name).discard()
+
+
+@only_in_soak
+def test_the_composed_cluster_of_the_manual_gets_all_its_nodes(new_stack):
+    stack = new_stack("manual")
+    program = _composed_example("docs/components.md#compose-a-cluster", 3, 2)
+    (stack.project / "__main__.py").write_text(program)
+
+    stack.up()
+
+    assert len(stack.ready_nodes()) == 6
+    stack.discard()
 
 
 @only_in_soak
