@@ -21,6 +21,7 @@ from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
 from .certificates import kubeconfig
 
 NODES = "/api/v1/nodes"
+LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 SYSTEM = "/api/v1/namespaces/kube-system"
 APPS = "/apis/apps/v1/namespaces/kube-system"
 
@@ -32,7 +33,10 @@ _KINDS = {
 }
 """Whether each kind has a namespace."""
 
-_PARAMETERS = {"GET": {"labelSelector", "fieldSelector", "limit"}, "POST": {"fieldManager"}}
+_PARAMETERS = {
+    "GET": {"labelSelector", "fieldSelector", "limit"},
+    "POST": {"fieldManager", "dryRun"},
+}
 _SELECTABLE_FIELDS = {
     "pods": {"spec.nodeName", "status.phase"},
     "events": {"type", "involvedObject.name", "involvedObject.uid"},
@@ -59,6 +63,7 @@ class StoredObjects:
         self.post_status = 201
         self.write_failure: tuple[int, Any] | None = None
         """The status and body with which every write is rejected."""
+        self.dry_run_failure: tuple[int, Any] | None = None
         self.blocked: dict[str, str] = {}
         """The reason why a PodDisruptionBudget rejects an eviction, by pod name."""
         self.evicted: list[str] = []
@@ -126,6 +131,9 @@ class StoredObjects:
         if method == "GET":
             response = self._read(path, parameters)
             status = 200 if response else 404
+        elif "dryRun" in parameters:
+            exists = f"{path}/{body['metadata']['name']}" in self.objects
+            status, response = self.dry_run_failure or (409 if exists else 201, {})
         else:
             self.writes.append((method, path))
             status, response = self._write(method, path, json.loads(json.dumps(body)))

@@ -188,6 +188,14 @@ class KubernetesApi:
             raise ApiUnavailableError(f"{method} {path}: the response is not JSON") from None
         return decoded
 
+    def check_recreation(self, collection: str, body: Mapping[str, Any]) -> None:
+        """Raise if an existing object could not be created again. Its deletion frees its quota."""
+        status, answer = self.request("POST", f"{collection}?dryRun=All", body)
+        refusal = refusal_text(status, answer)
+        is_accepted = status in (HTTPStatus.CREATED, HTTPStatus.CONFLICT)
+        if not (is_accepted or "exceeded quota" in refusal):
+            raise ApiUnavailableError(f"{body['kind']} could not be created again: {refusal}")
+
     def items(self, path: str) -> list[dict[str, Any]]:
         """Return the items of a list request. `path` can include selectors."""
         return (self.call("GET", path) or {}).get("items") or []

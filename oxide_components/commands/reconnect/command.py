@@ -9,6 +9,7 @@ from oxide_components.commands.diagnose import findings_with_fixes, unattributed
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
 from oxide_components.commands.findings.mismatches.comparison import Comparison, can_compare
+from oxide_components.commands.findings.mismatches.unbound import unbound_volumes
 from oxide_components.commands.question import confirms
 from oxide_components.commands.report_blocks import Line
 from oxide_components.commands.state.recorded_cluster import recorded_cluster
@@ -16,7 +17,7 @@ from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.commands.terminal import print_report
 from oxide_components.common.process.progress import on_terminal
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.provider.cluster_access import ClusterAccess
 
 from .consent import agreed_bindings, check_chosen
@@ -92,7 +93,7 @@ def _carry_out(
     failures = []
     with on_terminal(), access.locked() as talosctl:
         if request.after_restore:
-            failures = restart_nodes(api, talosctl, comparison.current(api))
+            failures = restart_nodes(api, talosctl, comparison)
         return failures, Executor(api, comparison, bindings).run()
 
 
@@ -110,7 +111,9 @@ def _report(
     summary = "Nothing is left to reconnect."
     if findings:
         summary = "Decide on each item above before you refresh the stack."
-    elif comparison.is_after_restore:
+    elif waiting := [entry.claim or "" for entry in unbound_volumes(comparison)]:
+        summary += f" Volumes are reserved for the missing PVCs {listed(waiting)}."
+    if comparison.is_after_restore and not findings:
         summary += " Run `pulumi up --refresh` next."
     print_report(
         [*findings_with_fixes(findings), *unattributed_lines(mismatches), Line(advice(summary))]

@@ -1,5 +1,7 @@
 """Asks which volumes to reserve for which PVC, where only the user can know that."""
 
+from typing import Final
+
 from oxide_components.commands.findings.mismatches.claims import binding_obstacle, needs_choice
 from oxide_components.commands.findings.mismatches.comparison import Comparison
 from oxide_components.commands.findings.mismatches.unbound import (
@@ -15,6 +17,8 @@ from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import OxideError
 
 from .decision import Binding
+
+_HINT: Final = "A volume from after the restore lacks the earlier data. No volume is deleted."
 
 
 def check_chosen(comparison: Comparison) -> None:
@@ -67,7 +71,8 @@ def _is_wanted(unbound: UnboundVolume, *, may_ask: bool) -> bool:
     if not may_ask:
         return False
     candidates = [unbound, *unbound.rivals()]
-    print_report(Line(f"Volume {entry.id} {entry.description}.") for entry in candidates)
+    lines = [Line(f"Volume {entry.id} {entry.description}.") for entry in candidates]
+    print_report([*lines, Line(_HINT)])
     question = f"To give the PVC volume {unbound.id}, type that ID. Enter skips it: "
     return answer_to(question) == unbound.id
 

@@ -76,7 +76,7 @@ def _is_due(unbound: UnboundVolume, binding: Binding) -> bool:
         return False
     if unbound.other_pv:
         return bool(value_at(unbound.live_claim, "metadata.uid") == binding.replaced_uid)
-    return not unbound.is_reserved
+    return not unbound.awaits_claim
 
 
 def _reservation(unbound: UnboundVolume, binding: Binding) -> Action:
@@ -96,19 +96,19 @@ def _exchange_step(comparison: Comparison, pv: Manifest, saved: Manifest) -> Act
     if claim is None:
         return Action(Do.CREATE_CLAIM, name, manifests.new_claim(saved))
     if claim["metadata"]["uid"] == saved["metadata"]["uid"]:
-        return _removal_step(comparison, claim)
+        return _removal_step(comparison, claim, saved)
     if not claim["spec"].get("volumeName"):
         return Action(Do.WAIT, f"PVC {name} is not bound yet")
     return Action(Do.END_EXCHANGE, qualified_name(pv), manifests.claim_metadata(saved))
 
 
-def _removal_step(comparison: Comparison, claim: Manifest) -> Action:
+def _removal_step(comparison: Comparison, claim: Manifest, saved: Manifest) -> Action:
     name = qualified_name(claim)
     current_pv = claim["spec"]["volumeName"]
     if comparison.kubernetes.reclaim_policies.get(current_pv, "Retain") != "Retain":
         return Action(Do.RETAIN, current_pv, manifests.RETAIN)
     if "deletionTimestamp" not in claim["metadata"]:
-        return Action(Do.DELETE_CLAIM, name)
+        return Action(Do.DELETE_CLAIM, name, manifests.new_claim(saved))
     # Kubernetes keeps the PVC while a scheduled pod has it, and schedules no new one.
     for pod in comparison.kubernetes.consumers[name]:
         if node_of(pod) and "deletionTimestamp" not in pod["metadata"]:

@@ -88,7 +88,9 @@ class Executor:
                 stop_if_interrupted(f"the next step for volume {volume_id}")
                 log_progress(None, f"volume {volume_id}: {action.do} {action.target}")
                 self._carry_out(volume, action)
-                self._done.add((volume.id, action.do, action.target))
+                # A controller that sets nodeName replaces each deleted pod, which is no progress.
+                target = "" if action.do == Do.DELETE_POD else action.target
+                self._done.add((volume.id, action.do, target))
         except AccessError:
             raise
         except (HetznerError, ApiUnavailableError) as error:
@@ -107,10 +109,7 @@ class Executor:
             case Do.UPDATE_PV | Do.RETAIN:
                 call("PATCH", f"{PVS}/{action.target}", action.body, MERGE_PATCH)
             case Do.DELETE_CLAIM | Do.DELETE_POD:
-                call(
-                    "DELETE",
-                    _path("pods" if action.do == Do.DELETE_POD else _CLAIMS, action.target),
-                )
+                self._delete(action)
             case Do.CREATE_CLAIM:
                 call("POST", _path(_CLAIMS, action.target).rpartition("/")[0], action.body)
             case Do.END_EXCHANGE:
@@ -123,6 +122,12 @@ class Executor:
             volume = client.volumes.get_by_id(seen.id)
             if volume.server and seen.server and volume.server.id == seen.server.id:
                 volume.detach().wait_until_finished()
+
+    def _delete(self, action: Action) -> None:
+        path = _path("pods" if action.do == Do.DELETE_POD else _CLAIMS, action.target)
+        if action.body:
+            self._api.check_recreation(path.rpartition("/")[0], action.body)
+        self._api.call("DELETE", path)
 
     def _end_exchange(self, action: Action) -> None:
         """Return the PVC's fields to their managers, whose next change would otherwise conflict."""

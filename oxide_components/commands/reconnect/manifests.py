@@ -27,7 +27,14 @@ def reservation(unbound: UnboundVolume, class_name: str) -> dict[str, Any]:
     annotations = {}
     if unbound.other_pv and unbound.live_claim:
         annotations[EXCHANGE] = json.dumps(_claim_copy(unbound.live_claim, class_name))
-    spec = {**RETAIN["spec"], "claimRef": reference}
+    # An existing PVC is bound only to a PV with its size and modes.
+    modes = value_at(unbound.live_claim, "spec") or unbound.spec
+    spec = {
+        **RETAIN["spec"],
+        "claimRef": reference,
+        "capacity": {"storage": f"{unbound.volume.size}Gi"},
+        "accessModes": modes.get("accessModes", ["ReadWriteOnce"]),
+    }
     return {"metadata": {"annotations": annotations}, "spec": spec}
 
 
@@ -35,21 +42,19 @@ def new_pv(unbound: UnboundVolume, class_name: str) -> Manifest:
     volume = unbound.volume
     storage_class = unbound.comparison.kubernetes.storage_classes[class_name]
     namespace, _, name = str(unbound.claim).partition("/")
-    # An existing PVC is bound only to a PV with its modes.
     modes = value_at(unbound.live_claim, "spec") or unbound.spec
     location = {"key": LOCATION, "operator": "In", "values": [volume.location.name]}
-    annotations = reservation(unbound, class_name)["metadata"]["annotations"]
+    reserved = reservation(unbound, class_name)
+    annotations = reserved["metadata"]["annotations"]
     annotations["pv.kubernetes.io/provisioned-by"] = CSI_DRIVER
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {"name": unbound.pv_name, "annotations": annotations},
         "spec": {
-            **RETAIN["spec"],
+            **reserved["spec"],
             "claimRef": {"namespace": namespace, "name": name},
             "storageClassName": class_name,
-            "capacity": {"storage": f"{volume.size}Gi"},
-            "accessModes": modes.get("accessModes", ["ReadWriteOnce"]),
             "volumeMode": modes.get("volumeMode", "Filesystem"),
             "mountOptions": storage_class.get("mountOptions", []),
             "csi": _csi_source(unbound, storage_class.get("parameters") or {}),

@@ -7,7 +7,11 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.kubernetes.api import MERGE_PATCH, ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
-from oxide_components.clients.kubernetes.stale_nodes import delete_with_pods, is_stale
+from oxide_components.clients.kubernetes.stale_nodes import (
+    delete_pods_on,
+    delete_with_pods,
+    is_stale,
+)
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.commands.findings.finding import Finding
@@ -35,9 +39,10 @@ def outdated_nodes(comparison: Comparison) -> list[str]:
     ]
 
 
-def restart_nodes(api: KubernetesApi, talosctl: Talosctl, comparison: Comparison) -> list[Finding]:
+def restart_nodes(api: KubernetesApi, talosctl: Talosctl, announced: Comparison) -> list[Finding]:
     """Delete outdated Nodes, and restart the kubelets and Cilium. Return what has failed."""
-    for name in outdated_nodes(comparison):
+    comparison = announced.current(api)
+    for name in sorted({*outdated_nodes(announced)} & {*outdated_nodes(comparison)}):
         stop_if_interrupted(f"deleting Node {name}")
         log_progress(None, f"deleting Node {name} and its pods, because its server is gone")
         delete_with_pods(api, name)
@@ -45,6 +50,9 @@ def restart_nodes(api: KubernetesApi, talosctl: Talosctl, comparison: Comparison
     reported_before = {}
     for name, server in _servers_to_restart(api, comparison):
         node = api.node(name)
+        if node is None:
+            # An earlier run may have stopped after it deleted the Node.
+            delete_pods_on(api, name)
         machine = TalosNode(
             talosctl, name, _address(comparison, name, server), comparison.cluster.control_planes
         )
@@ -71,12 +79,12 @@ def restart_nodes(api: KubernetesApi, talosctl: Talosctl, comparison: Comparison
 def _is_outdated(comparison: Comparison, node: KubeNode) -> bool:
     if server := comparison.hetzner.nodes.get(node.name):
         return is_stale(node, server.id)
+    if comparison.kubernetes.has_current_lease.get(node.name):
+        return False
     servers = comparison.hetzner.servers.values()
     if node.provider_id:
         return all(is_stale(node, server.id) for server in servers)
-    # Without a cloud controller, only its silence tells it from a machine outside Hetzner.
-    is_silent = not node.is_ready or node.name in comparison.kubernetes.silent_nodes
-    return is_silent and all(server.name != node.name for server in servers)
+    return all(server.name != node.name for server in servers)
 
 
 def _servers_to_restart(

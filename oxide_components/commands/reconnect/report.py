@@ -47,8 +47,8 @@ def _row(comparison: Comparison, volume: BoundVolume, binding: Binding | None) -
     misplacement = misplacement_of(comparison, volume)
     actions = []
     if binding:
-        verb = "exchange" if binding.replaced_uid else "reserve"
-        actions.append(f"{verb} ({binding.storage_class})")
+        verb = "exchange" if binding.replaced_uid else "reserve for the PVC"
+        actions.append(f"{verb} with StorageClass {binding.storage_class}")
     elif any(map(saved_claim, pvs)):
         actions.append("finish the exchange")
     server = comparison.server_of(volume)
@@ -70,11 +70,13 @@ def remaining_findings(
         if unbound.awaits_claim and not has_generated_name(unbound)
     }
     for volume_id, reason in unfinished.items():
-        yield Finding(
-            f"volume {volume_id}",
-            f"is not reconnected: {reason}",
-            f"fix the cause ({PAGE}), then run this command again",
-        )
+        step = f"fix the cause ({PAGE}), then run this command again"
+        if any(map(saved_claim, comparison.kubernetes.pvs.get(volume_id, ()))):
+            step = (
+                "its PV has a copy of the PVC, so nothing is lost. Fix the cause, or scale down a "
+                "workload whose pods keep returning. Then run this command again"
+            )
+        yield Finding(f"volume {volume_id}", f"is not reconnected: {reason}", step)
         explained.add(f"volume {volume_id}")
         volume = comparison.hetzner.volumes.get(volume_id)
         if volume and (misplacement := misplacement_of(comparison, volume)):

@@ -20,10 +20,11 @@ from oxide_components.clients.kubernetes.objects import (
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.provider.addons.addon_guard import CSI_DRIVER
 from oxide_components.provider.hetzner.ownership import by_node
 from oxide_components.provider.hetzner.project import Project
+from oxide_components.settings.schema.charts import CsiAddon
 
 from .cluster import THOROUGH_TIMEOUT
 
@@ -101,10 +102,10 @@ class KubernetesInventory:
         return {node.name: node for node in self._api.list_nodes()}
 
     @cached_property
-    def silent_nodes(self) -> set[str]:
-        """The nodes whose lease has expired. A restored Node still has the snapshot's status."""
-        heartbeats = self._api.heartbeats()
-        return {name for name in heartbeats if self._api.now() - heartbeats[name] > _LEASE_DURATION}
+    def has_current_lease(self) -> dict[str, bool]:
+        """By node name. A restored Node has the snapshot's status until its kubelet reports."""
+        heartbeats = self._api.heartbeats().items()
+        return {name: self._api.now() - time <= _LEASE_DURATION for name, time in heartbeats}
 
     @cached_property
     def storage_classes(self) -> dict[str, Manifest]:
@@ -141,6 +142,21 @@ class StateInventory:
             if value_at(pv, "spec.csi.driver") == CSI_DRIVER
         }
         """The static PVs of Hetzner's driver, by volume ID."""
+        releases = self._outputs("kubernetes:helm.sh/v3:Release")
+        self.class_names = {
+            *(
+                qualified_name(entry)
+                for entry in self._outputs("kubernetes:storage.k8s.io/v1:StorageClass")
+                if entry.get("provisioner") == CSI_DRIVER
+            ),
+            *(
+                entry["name"]
+                for release in releases
+                if release.get("name") == CsiAddon.chart
+                for entry in list_at(release, "values.storageClasses")
+            ),
+        }
+        """The StorageClasses of Hetzner's driver, of which the snapshot can lack some."""
         self.volume_ids = self._ids(_VOLUME)
         self.balancer_ids = self._ids(hetzner_api.LOAD_BALANCER)
         self.attached_volume_ids = {

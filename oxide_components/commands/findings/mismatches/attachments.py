@@ -46,7 +46,7 @@ def misplacement_of(comparison: Comparison, volume: BoundVolume) -> Misplacement
     if not (pvs and (outdated or needs_detach)):
         return None
     # Somebody may have attached a released volume to copy its data.
-    is_kept = value_at(pvs[0], "status.phase") == "Released" and not comparison.is_after_restore
+    is_kept = value_at(pvs[0], "status.phase") == "Released"
     if not attachments and (is_kept or other_user(comparison, volume)):
         return None
     claim = claim_of(pvs[0])
@@ -100,8 +100,10 @@ def mount_reason(comparison: Comparison, volume: BoundVolume) -> str | None:
         return f"{name} still uses it"
     for pod in _pods_of(comparison, volume):
         is_staying = "deletionTimestamp" not in pod["metadata"]
-        if node_of(pod) == name or not (is_staying and _reports_status(comparison, node_of(pod))):
-            return f"pod {qualified_name(pod)} may start on {name}"
+        if node_of(pod) == name:
+            return f"pod {qualified_name(pod)} is on {name}"
+        if not (is_staying and _reports_status(comparison, node_of(pod))):
+            return f"pod {qualified_name(pod)} has not settled on a Ready node"
     return None
 
 
@@ -110,7 +112,7 @@ def _reports_status(comparison: Comparison, name: str) -> bool:
     server = comparison.hetzner.nodes.get(name)
     if node is None or server is None or is_stale(node, server.id):
         return False
-    return node.is_ready and name not in comparison.kubernetes.silent_nodes
+    return node.is_ready and comparison.kubernetes.has_current_lease.get(name, True)
 
 
 def _pods_of(comparison: Comparison, volume: BoundVolume) -> Iterator[Manifest]:

@@ -8,7 +8,6 @@ from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.commands.survey.inventory import KubernetesInventory
 from oxide_components.common.formats.paths import value_at
-from oxide_components.common.formats.quantities import gibibytes
 from oxide_components.errors import listed
 
 from .comparison import Comparison, claim_of
@@ -41,10 +40,12 @@ def binding_obstacle(unbound: UnboundVolume) -> str | None:
     classes = kubernetes.storage_classes
     if not classes or unbound.storage_class not in (None, *classes):
         return f"create its StorageClass, then run {command}"
-    request = value_at(unbound.live_claim, "spec.resources.requests.storage")
-    if request and (size := gibibytes(request)) > unbound.volume.size:
-        resize = f"hcloud volume resize {unbound.id} --size {size}"
-        return f"the PVC requests {request}. Run `{resize}`, then {command}"
+    if unbound.requested_size > unbound.volume.size:
+        resize = f"hcloud volume resize {unbound.id} --size {unbound.requested_size}"
+        return f"the PVC requests more than its size. Run `{resize}`, then {command}"
+    if unbound.has_other_mode:
+        deletion = f"kubectl delete pv {unbound.pv_name}"
+        return f"its PV has another volumeMode than the PVC. Run `{deletion}`, which keeps the volume, then {command}"
     pods = kubernetes.consumers[unbound.claim] if unbound.other_pv else []
     if lone_pods := [qualified_name(pod) for pod in pods if not has_controller(pod)]:
         return (
@@ -55,7 +56,7 @@ def binding_obstacle(unbound: UnboundVolume) -> str | None:
 
 def needs_choice(unbound: UnboundVolume) -> bool:
     """Return whether only the user can know that the PVC should get this volume."""
-    return bool(unbound.other_pv or unbound.rivals())
+    return bool(unbound.other_pv or unbound.is_released or unbound.rivals())
 
 
 def has_generated_name(unbound: UnboundVolume) -> bool:

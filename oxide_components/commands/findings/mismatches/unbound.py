@@ -10,7 +10,8 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
-from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.paths import list_at, value_at
+from oxide_components.common.formats.quantities import gibibytes
 from oxide_components.provider.teardown.verify_objects import is_test_volume
 
 from .comparison import Comparison, claim_of
@@ -64,15 +65,35 @@ class UnboundVolume:
         return None if name == self.pv_name else name
 
     @property
+    def is_released(self) -> bool:
+        return bool(value_at(self.pv, "spec.claimRef.uid"))
+
+    @property
     def is_reserved(self) -> bool:
         """Whether it has a PV that waits for the PVC."""
-        is_released = bool(value_at(self.pv, "spec.claimRef.uid"))
-        return self.pv is not None and not is_released and claim_of(self.pv) == self.claim
+        return self.pv is not None and not self.is_released and claim_of(self.pv) == self.claim
+
+    @property
+    def requested_size(self) -> int:
+        """The GiB that the PVC requests now."""
+        return gibibytes(value_at(self.live_claim, "spec.resources.requests.storage") or "0")
+
+    @property
+    def has_other_mode(self) -> bool:
+        """Whether only one of its PV and the PVC is a raw block device."""
+        modes = {value_at(entry, "spec.volumeMode") for entry in (self.pv, self.live_claim)}
+        return len(modes - {None}) > 1
 
     @property
     def awaits_claim(self) -> bool:
-        """Whether it is bound as soon as its PVC exists."""
-        return self.is_reserved and not (self.other_pv or saved_claim(self.pv))
+        """Whether Kubernetes binds it to the PVC without further help."""
+        if not self.is_reserved or self.other_pv or saved_claim(self.pv) or self.has_other_mode:
+            return False
+        capacity = gibibytes(value_at(self.pv, "spec.capacity.storage") or "0")
+        wanted, offered = (
+            list_at(entry, "spec.accessModes") for entry in (self.live_claim, self.pv)
+        )
+        return self.requested_size <= capacity and set(wanted) <= set(offered)
 
     @property
     def is_needed(self) -> bool:
@@ -90,8 +111,9 @@ class UnboundVolume:
 
     @property
     def storage_class(self) -> str | None:
-        classes = list(self.comparison.kubernetes.storage_classes)
-        return self.spec.get("storageClassName") or (classes[0] if len(classes) == 1 else None)
+        existing = self.comparison.kubernetes.storage_classes
+        classes = {*existing, *self.comparison.state.class_names}
+        return self.spec.get("storageClassName") or (classes.pop() if len(classes) == 1 else None)
 
     @property
     def description(self) -> str:
@@ -123,8 +145,7 @@ def unbound_volume(comparison: Comparison, volume: BoundVolume) -> UnboundVolume
     if not _is_own(comparison, volume):
         return None
     pvs = comparison.kubernetes.pvs.get(str(volume.id), [])
-    # A released PV was kept on purpose, unless the user names its volume.
-    phases = ("Pending", "Available", *["Released"] * (str(volume.id) in comparison.chosen))
+    phases = ("Pending", "Available", *["Released"] * _may_be_wanted_again(comparison, volume))
     if not all(
         claim_of(pv) and (value_at(pv, "status.phase") or "Pending") in phases for pv in pvs
     ):
@@ -155,6 +176,22 @@ def saved_claim(pv: Manifest | None) -> Manifest | None:
     """Return the PVC that an unfinished exchange replaces."""
     text = (value_at(pv, "metadata.annotations") or {}).get(EXCHANGE)
     return dict(json.loads(text)) if text else None
+
+
+def _may_be_wanted_again(comparison: Comparison, volume: BoundVolume) -> bool:
+    """A released PV was kept on purpose, but may have been bound again after the snapshot."""
+    if str(volume.id) in comparison.chosen:
+        return True
+    kubernetes = comparison.kubernetes
+    for pv in kubernetes.pvs.get(str(volume.id), ()) if comparison.is_after_restore else ():
+        declared = map(qualified_name, comparison.state.claims.values())
+        is_missing = claim_of(pv) not in kubernetes.claims and claim_of(pv) in declared
+        is_attached = (
+            comparison.is_on_a_node(volume) and not kubernetes.attachments[qualified_name(pv)]
+        )
+        if is_missing or is_attached:
+            return True
+    return False
 
 
 def _is_of_driver(volume: BoundVolume) -> bool:

@@ -7,9 +7,8 @@ import pytest
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.commands.reconnect.executor import TIMEOUT
 from tests.support.shop import DRIVER, FIRST, SECOND, SHOP
+from tests.support.stored_objects import LEASES
 from tests.support.surveyed_cluster import NOT_READY
-
-LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 
 
 @pytest.fixture

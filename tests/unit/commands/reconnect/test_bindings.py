@@ -273,3 +273,93 @@ def test_a_named_volume_must_be_the_clusters(demo, shop, reconnect):
         result = reconnect("--yes", volume_id)
         assert (result.code, demo.kubernetes.writes) == (code, [])
         assert str(volume_id) in result.errors
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [{"accessModes": ["ReadWriteOncePod"]}, {"resources": {"requests": {"storage": "30Gi"}}}],
+)
+def test_a_reservation_is_adapted_to_a_pvc_that_it_does_not_fit(demo, shop, reconnect, spec):
+    volume = shop.volume()
+    reconnect(volume.id, typed="plain\nyes\n")
+    volume.resize(30).wait_until_finished()
+    shop.claim("new", **spec)
+
+    assert reconnect("--yes").code == 0
+
+    assert _spec(demo)["capacity"] == {"storage": "30Gi"}
+    assert _spec(demo)["accessModes"] == spec.get("accessModes", ["ReadWriteOnce"])
+
+
+def test_a_reservation_with_another_volume_mode_is_deleted_before_an_exchange(
+    demo, shop, reconnect
+):
+    volume = shop.volume()
+    reconnect(volume.id, typed="plain\nyes\n")
+    shop.bound_volume("new")
+    demo.kubernetes.named(CLAIMS)["db"]["spec"]["volumeMode"] = "Block"
+
+    assert "`kubectl delete pv pvc-old`" in reconnect("--yes", volume.id).output
+    assert demo.kubernetes.paths_of("DELETE") == []
+
+    del demo.kubernetes.objects[f"{PVS}/pvc-old"]
+    assert reconnect("--yes", volume.id).code == 0
+    assert (_bound_pv(demo), _spec(demo)["volumeMode"]) == (volume.name, "Block")
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("evidence", ["attached", "declared"])
+def test_a_released_pv_that_was_bound_again_after_the_snapshot_needs_a_choice(
+    demo, shop, reconnect, evidence
+):
+    volume = shop.volume(on=FIRST if evidence == "attached" else None)
+    shop.pv(volume, "Released", "Retain")
+    shop.volume("rival")
+    if evidence == "declared":
+        demo.record(PVC, "db", metadata={"uid": "later", "namespace": "shop", "name": "db"})
+    holder = shop.holder_of(volume)
+
+    assert f"`oxide reconnect {volume.id}`" in reconnect("--yes").output
+    assert (demo.kubernetes.writes, shop.holder_of(volume)) == ([], holder)
+
+    reconnect("--yes", volume.id)
+    assert _spec(demo)["claimRef"] == {"namespace": "shop", "name": "db"}
+
+
+def test_the_only_storage_class_is_no_evidence_if_the_state_has_another(demo, shop, reconnect):
+    shop.volume(on=FIRST)
+    del demo.kubernetes.objects["/apis/storage.k8s.io/v1/storageclasses/encrypted"]
+    classes = [{"name": "plain"}, {"name": "encrypted"}]
+    release = demo.record(
+        "kubernetes:helm.sh/v3:Release", "csi", values={"storageClasses": classes}
+    )
+    release["name"] = "hcloud-csi"
+
+    assert (reconnect("--yes").code, demo.kubernetes.writes) == (1, [])
+
+
+@pytest.mark.parametrize(
+    ("refusal", "code"), [("the policy denies it", 1), ("exceeded quota: pvcs", 0)]
+)
+def test_a_pvc_is_deleted_only_if_it_can_be_created_again(demo, shop, reconnect, refusal, code):
+    volume = shop.volume()
+    newer = shop.bound_volume("new")
+    demo.kubernetes.dry_run_failure = 403, {"message": refusal}
+
+    assert reconnect("--yes", volume.id).code == code
+    assert _bound_pv(demo) == (newer if code else volume).name
+
+
+def test_an_exchange_ends_if_pods_keep_returning_to_the_node(demo, shop, reconnect):
+    def replace_pod(method, path):
+        if method == "DELETE" and "/pods/" in path:
+            shop.pod(f"db-{len(demo.kubernetes.writes)}", "db", FIRST)
+
+    volume = shop.volume()
+    shop.bound_volume("new")
+    demo.kubernetes.before_request = replace_pod
+    assert reconnect("--yes", volume.id).code == 1
+
+    demo.kubernetes.before_request = lambda *_: None
+    assert reconnect("--yes").code == 0
+    assert _bound_pv(demo) == volume.name

@@ -1,6 +1,7 @@
 """`oxide reconnect` as a whole: after a restore, after a kill, and on a healthy cluster."""
 
 import threading
+from datetime import UTC, datetime
 
 import pytest
 from hcloud.locations import Location
@@ -13,7 +14,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from tests.support.hetzner_steps import talos
 from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
-from tests.support.stored_objects import APPS, NODES
+from tests.support.stored_objects import APPS, LEASES, NODES
 from tests.support.surveyed_cluster import NOT_READY
 
 RESTART = "service kubelet restart"
@@ -137,6 +138,10 @@ def test_only_nodes_without_a_server_are_deleted(demo, shop, reconnect):
     _add_node(demo, "without-controller", conditions=NOT_READY)
     _add_node(demo, "dedicated", "hrobot://1", NOT_READY)
     _add_node(demo, "at-home")
+    _add_node(demo, "other-project", "hcloud://2")
+    for name in ("at-home", "other-project"):
+        spec = {"renewTime": datetime.now(UTC).isoformat()}
+        demo.kubernetes.add(LEASES, {"metadata": {"name": name}, "spec": spec})
     _add_node(demo, "unlabelled", f"hcloud://{shop.foreign_server().id}", NOT_READY)
     demo.node(FIRST)["status"]["conditions"] = NOT_READY
     shop.server(FIRST).power_off().wait_until_finished()
@@ -148,6 +153,27 @@ def test_only_nodes_without_a_server_are_deleted(demo, shop, reconnect):
     deleted = [f"{NODES}/removed", f"{SHOP}/pods/orphan", f"{NODES}/without-controller"]
     assert demo.kubernetes.paths_of("DELETE") == deleted
     assert demo.talos_calls.count(RESTART) == 1
+
+
+def test_a_node_that_the_plan_has_not_named_is_not_deleted(demo, reconnect, monkeypatch):
+    def confirm_late():
+        _add_node(demo, "removed", "hcloud://1")
+        return True
+
+    monkeypatch.setattr("oxide_components.commands.reconnect.command.confirms", confirm_late)
+    reconnect("--after-restore")
+
+    assert demo.kubernetes.paths_of("DELETE") == []
+
+
+def test_the_pods_of_a_deleted_node_go_before_it_registers_again(demo, shop, reconnect):
+    del demo.kubernetes.objects[f"{NODES}/{FIRST}"]
+    shop.pod("old", "none", FIRST)
+    shop.pod("bystander", "none", SECOND)
+
+    reconnect("--after-restore", "--yes")
+
+    assert demo.kubernetes.paths_of("DELETE") == [f"{SHOP}/pods/old"]
 
 
 def test_the_kubelets_of_all_workers_and_cilium_are_restarted(demo, shop, reconnect):
