@@ -229,8 +229,9 @@ def test_a_healthy_cluster_with_kept_volumes_and_a_neighbour_is_not_changed(demo
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("is_lost", "most"), [(False, 20), (True, 1400)])
+@pytest.mark.parametrize(("is_lost", "most"), [(False, 20), (True, 1600)])
 def test_300_volumes_stay_within_hetzners_rate_limit(demo, shop, reconnect, is_lost, most):
+    """Hetzner allows 3,600 requests per hour. A lost, attached volume takes five."""
     shop.stateful_set("db", "data")
     for index in range(300):
         claim = f"data-db-{index}"
