@@ -12,7 +12,7 @@ RUN = re.compile(
     r"|talosctl (-n \S+ )?(containers|dmesg|get|list|logs|read|reboot|service|version)\b"
     r"|talosctl (-n \S+ )?etcd (alarm|defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
-    r"|kubectl (-n \S+ )?(create|patch|delete (configmap|serviceaccount))\b"
+    r"|kubectl (-n \S+ )?(create|patch|delete (configmap|pv|serviceaccount))\b"
     r"|kubectl --kubeconfig \S+ config |\(umask 077 && (kubectl config view|talosctl -n \S+ read) "
     r"|pulumi (config|preview|stack|state unprotect|up --refresh)\b"
 )
@@ -114,12 +114,12 @@ def runnable() -> dict[str, str]:
 def run_order(command: str) -> int:
     """
     The order in which to run the commands. Checks of the cluster come first, because they report
-    the nodes and pods that other commands restart. Settings come late, followed by the preview that
-    validates them.
+    the nodes and pods that other commands restart. Settings and the PV's deletion come late,
+    followed by the preview that validates the settings.
     """
     if re.match(r"bin/oxide (config|diagnose|plan|status)|pulumi (refresh|up)", command):
         return 0
-    if SETTING.fullmatch(command):
+    if SETTING.fullmatch(command) or command.startswith("kubectl delete pv "):
         return 2
     return 3 if command == "pulumi preview" else 1
 

@@ -629,7 +629,7 @@ def test_force_accepts_existing_settings_without_prompting_for_them(user: User) 
     text = "config:\n  prod:location: hel1\n  prod:backup: {secure: abc}\n"
     (user.project / "Pulumi.prod.yaml").write_text(text)
 
-    assert user.new("-f", answers=[TOKEN, "", "", ""]) == 0
+    assert user.new("-f", answers=[TOKEN, "", "", "none"]) == 0
     assert user.chosen_settings == {}
 
 

@@ -23,7 +23,7 @@ from tests.support.certificates import kubeconfig
 from tests.support.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.engine import Engine
 from tests.support.hetzner_project import Hetzner
-from tests.support.recording import resolve
+from tests.support.recording import shared_loop
 from tests.support.stored_objects import StoredObjects
 
 GATE = {"cluster_name": "demo", "kubeconfig": kubeconfig(300), "restore_from": "./etcd.db"}
@@ -66,7 +66,7 @@ class Stack:
             return SimpleNamespace(**outputs)
 
         self._monkeypatch.setattr(lost_changes, "_recorder", recorder)
-        return resolve(pulumi.Output.from_input(lost_changes.release_description("cilium", "")))[0]
+        return shared_loop().run_until_complete(lost_changes.release_description("cilium", ""))
 
     def refreshed_description(self):
         self.gate.refresh()
