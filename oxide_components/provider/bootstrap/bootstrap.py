@@ -238,16 +238,17 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
 
 
 def _boot_advice(props: BootstrapProps, silent: Sequence[str], lockout: str) -> str:
+    resets = []
     with suppress(HetznerError):
         servers = Project.of(props.run, props.cluster_name).by_node()
         for name in sorted(servers.keys() & silent):
             wanted = Handovers.of(props).wanted(name)
             if wanted and not wanted.accepts(servers[name].server_type.name):
                 return f"{lockout}. {name} still has its old server type. Run `pulumi up` again to change it"
-    resets = " && ".join(f"hcloud server reset {name}" for name in silent)
-    return (
-        f". A first boot can hang: run `{resets}`, and then `pulumi up`{lockout}{_MAYBE_NOT_BOOTED}"
-    )
+            if servers[name].status != "off":
+                resets.append(f"hcloud server reset {servers[name].id}")
+    reset = f". A first boot can hang: run `{' && '.join(resets)}`, and then `pulumi up`"
+    return f"{reset if resets else ''}{lockout}{_MAYBE_NOT_BOOTED}"
 
 
 def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: str | None) -> None:

@@ -241,16 +241,18 @@ def test_the_error_omits_admin_cidrs_for_a_private_or_partly_reachable_cluster(
     assert "adminCidrs" not in str(raised.value)
 
 
-def test_a_first_boot_that_hangs_gets_a_reset_and_no_lockout_as_advice(talos):
+def test_a_first_boot_that_hangs_gets_a_reset_and_no_lockout_as_advice(talos, monkeypatch):
     refusal = "error: dial tcp 192.0.2.1:50000: connect: connection refused"
-    talos.answer({"10.0.0.11 list /var/lib/etcd": refusal})
-    props = _props()
-    del props["control_planes"][1:]
+    talos.answer({f"10.0.0.1{i} list /var/lib/etcd": refusal for i in (1, 2, 3)})
+    # The third server has been deleted.
+    servers = {"demo-cp-1": _server("1001", ""), "demo-cp-2": _server("1002", "")}
+    servers["demo-cp-2"].status = "off"
+    monkeypatch.setattr(Project, "by_node", lambda _project: servers)
 
     with pytest.raises(OxideError) as raised:
-        DictLifeCycle(BootstrapLifeCycle()).create(props)
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
 
-    assert str(raised.value).split("`")[1] == "hcloud server reset demo-cp-1"
+    assert str(raised.value).split("`")[1] == "hcloud server reset 1001"
     assert "adminCidrs" not in str(raised.value)
 
 
