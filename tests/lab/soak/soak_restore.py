@@ -189,8 +189,10 @@ def _balancer(stack, service):
 
 
 def _exchange_balancer(reader, original):
-    current = eventually("a new load balancer", lambda: _balancer(reader.stack, "gitops"))
-    reader.exchange_balancer("gitops", current, original)
+    """The reader finds the new one by its address. Until then, the controller's actions lock it."""
+    stack = reader.stack
+    eventually("a new address", lambda: _field(stack, "service/gitops", "..ingress[*].ip"))
+    reader.exchange_balancer("gitops", _balancer(stack, "gitops"), original)
 
 
 def _applications(stack):
