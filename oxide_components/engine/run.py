@@ -14,10 +14,12 @@ class Run:
 
     account: Account = field(default_factory=Account)
     """The provider's token and endpoint. Pulumi starts one plugin process for each provider."""
-    has_program: bool = False
+    is_update: bool = False
     """
-    Whether Pulumi has checked a resource, as in each preview and update. It is also true in a
-    refresh or destroy with `--run-program`, so use `NodeProps.is_refresh` where that matters.
+    Whether this is an update or its preview, rather than a refresh or a destroy.
+
+    Pulumi does not tell a provider, but only an update checks resources. `pulumi up --refresh
+    --run-program` refreshes each resource just before its check, so that counts as an update.
     """
     is_protected: bool = False
     """Whether the provider's cluster has the setting `deletionProtection`."""

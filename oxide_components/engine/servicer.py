@@ -177,7 +177,7 @@ class Servicer(ProviderServicer):
 
     @_in_thread
     def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
-        self._run.has_program = True
+        self._run.is_update = True
         # A new resource has no old inputs.
         olds = self._loaded(life_cycle, request, request.olds) if request.olds.fields else None
         try:

@@ -93,10 +93,10 @@ class Engine:
         self.world.replacements = list(replace)
         with self.use_fakes():
             try:
-                new_run().has_program = True
+                new_run().is_update = True
                 self._preview(goals, run)
                 if not run.refused:
-                    new_run().has_program = True
+                    new_run().is_update = True
                     self._update(goals, run, interrupt_after, replace)
                 if run.ok:
                     kept = {goal.urn for goal in goals}.union(exclude)

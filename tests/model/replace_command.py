@@ -29,7 +29,7 @@ class _Cli(Cli):
 
     def show(self, *args: str) -> int:
         if args[0] == "preview":
-            new_run().has_program = True
+            new_run().is_update = True
             self._engine._preview(self._goals, run := Run())
             return 0 if run.ok else 255
         assert args[:2] == ("up", "--refresh"), args

@@ -145,7 +145,7 @@ def fake_rebuilds(monkeypatch: pytest.MonkeyPatch, cluster: FakeCluster) -> None
 def start_run(props: Mapping[str, Any], **changes: Any) -> None:
     """Start a new run, and declare the nodes of a roster as their `NodeConfig` resources do."""
     run = new_run()
-    run.has_program = True
+    run.is_update = True
     for node in props["nodes"]:
         wanted = {
             **{key: node[key] for key in ("name", "role", "pool")},

@@ -81,7 +81,7 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
         return replace(props, missing=[str(chart_object) for chart_object in missing] or None)
 
     def diff(self, olds: ReleaseDriftProps, news: ReleaseDriftProps) -> bool:
-        if olds.missing and news.run.has_program:
+        if olds.missing and news.run.is_update:
             log_info(news.urn, f"restores deleted objects: {listed(olds.missing)}")
         return bool(olds.missing)
 

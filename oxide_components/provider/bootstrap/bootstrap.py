@@ -126,7 +126,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         if refusal := refusals.replacement_refusal(olds, news):
             raise OxideError(refusal)
         # In a refresh, `news` has the inputs of the last update.
-        if news.restore_from and news.run.has_program:
+        if news.restore_from and news.run.is_update:
             log_info(
                 news.urn,
                 f"backup.restoreFrom: etcd will be restored from {news.restore_from}, unless a "

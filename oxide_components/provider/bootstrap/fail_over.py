@@ -21,7 +21,7 @@ ELECTION_TIMEOUT = 10.0
 
 def needs_selection(olds: ApiGateProps, news: ApiGateProps) -> bool:
     """Return whether to select again. Costs one request if the current control plane is ready."""
-    if not news.run.has_program:
+    if not news.run.is_update:
         return False
     if olds.can_fail_over != news.can_fail_over:
         return True

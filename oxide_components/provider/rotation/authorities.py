@@ -98,7 +98,7 @@ class AuthoritiesLifeCycle(LifeCycle[AuthoritiesProps]):
         return replace(props, keyring=keyring)
 
     def diff(self, olds: AuthoritiesProps, news: AuthoritiesProps) -> bool:
-        if not news.run.has_program:
+        if not news.run.is_update:
             return False
         before = Keyring.load(olds.keyring or "")
         after = self._planned[news.urn] = _next(before.renewed(), news)

@@ -67,7 +67,7 @@ class RotationPassLifeCycle(LifeCycle[RotationPassProps]):
     logs_own_diff = True
 
     def diff(self, olds: RotationPassProps, news: RotationPassProps) -> bool:
-        return news.run.has_program and (not olds.is_complete or olds.stage != news.stage)
+        return news.run.is_update and (not olds.is_complete or olds.stage != news.stage)
 
     def create(self, props: RotationPassProps) -> RotationPassProps:
         if props.stage == str(props.first_generation) == str(props.generation):

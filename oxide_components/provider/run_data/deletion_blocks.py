@@ -23,7 +23,7 @@ class _Blocks:
 
 def block_deletion(run: Run, names: Iterable[str] = ()) -> None:
     """Keep these nodes' servers, except in a destroy, and record that the run includes `Roster`."""
-    if run.has_program:
+    if run.is_update:
         blocks = run.shared(_Blocks)
         blocks.nodes.update(names)
         blocks.are_known = True
@@ -44,7 +44,7 @@ def require_removed(run: Run, node: str, *, needs_roster: bool) -> None:
 
     `needs_roster` says that a `Roster` lists the node, so a run without one has skipped it.
     """
-    is_roster_skipped = needs_roster and run.has_program and not run.shared(_Blocks).are_known
+    is_roster_skipped = needs_roster and run.is_update and not run.shared(_Blocks).are_known
     if is_roster_skipped or is_blocked(run, [node]):
         raise OxideError(
             f"{node} has not been removed from the cluster, so its server was not deleted. Run "

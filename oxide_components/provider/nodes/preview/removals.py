@@ -84,7 +84,7 @@ def preview_removals(
 
 def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Collection[str]) -> None:
     servers = Servers(cluster)
-    if not (cluster.run.has_program and servers.are_known()):
+    if not (cluster.run.is_update and servers.are_known()):
         return
     for name, server in servers.by_node().items():
         if name in nodes or server.labels.get(naming.LABEL_POOL) in pools:

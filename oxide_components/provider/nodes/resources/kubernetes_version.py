@@ -72,7 +72,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         olds = _with_killed_upgrade(olds)
         before, after = olds.version, news.version
         # A refresh calls `diff` too, and must not fail on the version that it has just read.
-        if news.run.has_program and is_known(after) and before != after:
+        if news.run.is_update and is_known(after) and before != after:
             _check_step(before, news)
         is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
         if before == after and not olds.pending and not is_unskipped:
@@ -154,7 +154,7 @@ def _with_killed_upgrade(olds: KubernetesVersionProps) -> KubernetesVersionProps
     """Add an upgrade that the servers' labels record, and the state does not."""
     servers = Servers(olds)
     # While the servers are unknown, `Roster` is updated, and fails unless it can list them.
-    if olds.pending or not (olds.run.has_program and servers.are_known()):
+    if olds.pending or not (olds.run.is_update and servers.are_known()):
         return olds
     all_labels = [
         server.labels

@@ -206,7 +206,7 @@ def _resumption(effects: Set[Effect]) -> list[PlannedChange]:
 
 def _announce(news: NodeProps, description: str, effect: Effect) -> None:
     """A refresh compares with the last update's settings, which may have changed since."""
-    if not news.is_refresh:
+    if news.is_from_program:
         announce(news.urn, description, effect)
 
 
@@ -303,7 +303,7 @@ def _with_journal(olds: NodeProps) -> NodeProps:
     """
     servers = Servers(olds)
     # While the servers are unknown, `Roster` is updated, and fails unless it can list them.
-    if not (olds.run.has_program and servers.are_known()):
+    if not (olds.run.is_update and servers.are_known()):
         return olds
     has_entry = journal.entry_of(servers.by_id().get(olds.server_id))
     return replace(olds, pending=True) if has_entry else olds

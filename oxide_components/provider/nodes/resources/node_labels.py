@@ -22,7 +22,7 @@ def label_changes(olds: NodeProps, news: NodeProps) -> Iterator[str]:
         yield "the Hetzner labels of its server are not known until the update"
     elif recorded != desired:
         yield "changes the Hetzner labels of its server"
-    elif desired and olds.run.has_program and Servers(olds).are_known():
+    elif desired and olds.run.is_update and Servers(olds).are_known():
         # The run has already listed the servers, to read their journals.
         server = Servers(olds).by_id().get(olds.server_id)
         if server and needs_relabelling(server, recorded, desired):

@@ -43,9 +43,9 @@ class NodeProps(NodeInputs):
     """Output: whether the other outputs are in doubt, after a failed update or a refresh."""
 
     @property
-    def is_refresh(self) -> bool:
-        """Whether this is a refresh or destroy, in which the node gets no credentials."""
-        return not self.kubeconfig
+    def is_from_program(self) -> bool:
+        """Whether these are the program's current inputs. The state has no credentials."""
+        return bool(self.kubeconfig)
 
     @property
     def wanted(self) -> WantedNode:

@@ -75,7 +75,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
         except UntouchedError as error:
-            if props.run.has_program and _has_running_control_plane(props):
+            if props.run.is_update and _has_running_control_plane(props):
                 # Fail: the cluster may be healthy, and only unreachable from this machine.
                 raise
             deletion_blocks.allow_deletion(props.run, (node.name for node in pool))

@@ -95,7 +95,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             deletion_blocks.block_deletion(news.run, _names(olds.leaving) - news.names)
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
-        if news.run.has_program:
+        if news.run.is_update:
             superseded = _names(olds.with_server(olds.superseded or ()))
             deletion_blocks.block_deletion(news.run, (olds.names | superseded) - news.names)
             handovers.record_removed((olds.names | _names(olds.superseded)) - news.names)
@@ -105,7 +105,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         with suppress(OxideError):
             olds = olds.without_deleted(LOOKUP_TIMEOUT)
         _announce(olds, news)
-        if news.run.has_program:
+        if news.run.is_update:
             roster_repairs.preview(olds, news, news.names)
         return True
 
@@ -248,7 +248,7 @@ def _with_restarted(olds: RosterProps, news: RosterProps, timeout: float) -> Ros
     """List removed nodes again if their servers run: they rejoin, and need another removal."""
     listed = olds.names | news.names
     removed = [node for node in olds.leaving or () if node.name not in listed]
-    if not (removed and news.run.has_program):
+    if not (removed and news.run.is_update):
         return olds
     servers = olds.project(timeout).by_node()
     running = {name for name in servers if servers[name].status not in ("off", "deleting")}
@@ -270,7 +270,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     for node in leaving_order(removed):
         from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
         log_info(news.urn, f"{node.name} will be removed: drained, {from_etcd}{_LAST_STEPS}")
-    has_journal = news.run.has_program and Servers(olds).are_known()
+    has_journal = news.run.is_update and Servers(olds).are_known()
     journal = roster_repairs.unfinished(olds, news.names) if has_journal else {}
     half_removed = {name for name, action in journal.items() if action == Do.REMOVE}
     readmitted = _readmitted(olds, news)
@@ -306,7 +306,7 @@ def _readmitted(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
 def _needs_repairs(olds: RosterProps, news: RosterProps) -> bool:
     if olds.wanted != news.wanted:
         return True
-    if not news.run.has_program:
+    if not news.run.is_update:
         return False
     # `unfinished` ignores a list that is unknown in a preview.
     cluster = replace(olds, skip_nodes=news.skip_nodes, urn=news.urn)

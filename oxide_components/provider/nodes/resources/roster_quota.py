@@ -40,7 +40,7 @@ def make_room(news: RosterProps, left: Collection[str], staying: Collection[str]
 def needs_room(olds: RosterProps, news: RosterProps) -> bool:
     """Return whether nodes that an earlier run removed hold quota that a new server may need."""
     left = {node.name for node in olds.leaving or ()} - news.names
-    if left and news.run.has_program:
+    if left and news.run.is_update:
         with suppress(OxideError):
             project = olds.project()
             spare = _spare_servers(project, left) or _spare_addresses(project, news, left)

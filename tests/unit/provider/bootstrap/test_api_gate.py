@@ -39,7 +39,7 @@ def queried_servers(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     clock = Clock()
     monkeypatch.setattr("time.sleep", clock.sleep)
     monkeypatch.setattr("time.monotonic", lambda: clock.now)
-    this_run().has_program = True
+    this_run().is_update = True
     return _Api.queried_servers
 
 

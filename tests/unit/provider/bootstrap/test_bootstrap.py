@@ -751,7 +751,7 @@ def test_a_refresh_does_not_announce_the_last_restore_again(messages):
 
 
 def test_restore_from_causes_a_bootstrap_diff_but_new_servers_do_not(messages: list[str]) -> None:
-    this_run().has_program = True
+    this_run().is_update = True
     provider = DictLifeCycle(BootstrapLifeCycle())
     assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
     assert messages == []

@@ -180,7 +180,7 @@ def test_a_refresh_that_finds_the_cluster_again_clears_is_gone(cloud: Client) ->
 
 def test_a_server_without_a_node_resource_stays_until_its_node_has_left(cloud: Client) -> None:
     new_server(cloud, NAME, labels=LABELS)
-    this_run().has_program = True
+    this_run().is_update = True
     deletion_blocks.block_deletion(this_run(), [NAME])
     with pytest.raises(OxideError, match="has not been removed from the cluster"):
         _delete_and_list(cloud)
@@ -193,7 +193,7 @@ def test_only_a_control_plane_needs_a_roster_in_the_run(cloud: Client) -> None:
     """`--target` can skip the `Roster`, but a pool that joins without credentials has none."""
     labels = {**LABELS, naming.LABEL_ROLE: naming.ROLE_CONTROL_PLANE}
     server = new_server(cloud, NAME, labels=labels)
-    this_run().has_program = True
+    this_run().is_update = True
     with pytest.raises(OxideError, match="without --target"):
         _delete_and_list(cloud, labels=labels)
 

@@ -29,7 +29,7 @@ CLUSTER = {"cluster_name": "demo"}
 def cloud():
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         this_run().account = Account(token=TOKEN, endpoint=f"{root}/v1")
-        this_run().has_program = True
+        this_run().is_update = True
         yield client(root)
 
 

@@ -26,7 +26,7 @@ REMOVED_NODE = "demo-worker-3"
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> RemovalCluster:
     """A cluster in a run that has a program."""
-    this_run().has_program = True
+    this_run().is_update = True
     return removal_cluster(monkeypatch, tmp_path, control_planes=3, workers=3)
 
 
@@ -47,7 +47,7 @@ def _replaced(nodes: list[Any]) -> dict[str, Any]:
 
 
 def test_a_destroy_neither_drains_nor_resets_nodes(cluster: RemovalCluster) -> None:
-    this_run().has_program = False
+    this_run().is_update = False
     # `pulumi destroy --refresh` diffs the state, even after a failed run.
     DictLifeCycle(RosterLifeCycle()).diff("demo", BEFORE, AFTER)
     _delete()

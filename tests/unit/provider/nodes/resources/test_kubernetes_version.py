@@ -23,7 +23,7 @@ def test_a_paused_upgrade_can_be_reverted_but_cannot_skip_a_minor_version(
     running = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     paused = {**running, "version": "1.36.0", "held": "rollout.pause"}
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
-    this_run().has_program = True
+    this_run().is_update = True
 
     assert not cluster.preview(provider, running, paused)
     assert not provider.check(paused, running).failures
@@ -214,7 +214,7 @@ def test_after_an_upgrade_by_hand_the_preview_names_the_setting(cluster, monkeyp
     refreshed = provider.read("demo", props).outs
     assert provider.diff("demo", refreshed, props).changes
 
-    this_run().has_program = True
+    this_run().is_update = True
     with pytest.raises(OxideError, match=r"`pulumi config set kubernetesVersion 1\.36\.2`"):
         cluster.preview(provider, refreshed, {**props, "is_chosen": is_chosen})
     assert cluster.preview(provider, refreshed, {**props, "version": "1.36.2"})
@@ -290,7 +290,7 @@ def test_an_upgrade_needs_the_setting_and_a_talos_that_supports_the_old_version(
 ):
     running = cluster.props("demo-cp-1", version="1.31.4")
     wanted = {**running, "version": "1.32.0", **change}
-    this_run().has_program = True
+    this_run().is_update = True
 
     with pytest.raises(OxideError, match=message):
         cluster.preview(DictLifeCycle(KubernetesVersionLifeCycle()), running, wanted)

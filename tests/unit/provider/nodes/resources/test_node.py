@@ -480,9 +480,9 @@ def test_the_preview_announces_that_a_node_that_is_down_may_be_restarted(
     assert "may be restarted without a drain" in cluster.messages[-1]
 
 
-@pytest.mark.parametrize("has_program", [False, True])
-def test_a_refresh_does_not_announce_the_revert_of_a_manual_change(cluster, has_program):
-    this_run().has_program = has_program
+@pytest.mark.parametrize("is_update", [False, True])
+def test_a_refresh_does_not_announce_the_revert_of_a_manual_change(cluster, is_update):
+    this_run().is_update = is_update
     recorded = cluster.props("demo-worker-1", server_type="cx33")
     refreshed = {**recorded, "server_type": "cx43"}
 

@@ -147,7 +147,7 @@ def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
     cluster.api_down = True
     provider = DictLifeCycle(ReplacedWorkersLifeCycle())
     props = {**_props(), "pool": _props(1, 2)["nodes"]}
-    this_run().has_program = True
+    this_run().is_update = True
 
     with pytest.raises(OxideError, match="the Kubernetes API does not answer"):
         provider.delete("demo", props)

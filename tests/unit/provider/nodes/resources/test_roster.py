@@ -747,7 +747,7 @@ def test_create_deletes_only_the_clusters_unused_primary_ips(cluster: RemovalClu
 def test_removed_servers_are_deleted_early_after_a_new_node_got_no_server(
     cluster: RemovalCluster,
 ) -> None:
-    this_run().has_program = True
+    this_run().is_update = True
     cluster.hetzner_objects = {"primary_ips": [_primary_ip(cluster, 2)]}
     wanted = roster_props(1, 4)
     outs = update_roster(roster_props(3, 3), wanted)
@@ -836,7 +836,7 @@ def test_no_node_is_removed_while_its_protection_cannot_be_checked(cluster, monk
 
 def test_a_removed_nodes_server_is_kept_until_hetzner_confirms_that_it_is_off(cluster, monkeypatch):
     olds = update_roster(roster_props(3, 3), roster_props(3, 2))
-    this_run().has_program = True
+    this_run().is_update = True
     monkeypatch.setattr(Project, "by_node", Mock(side_effect=OxideError("timed out")))
 
     DictLifeCycle(RosterLifeCycle()).diff("demo", olds, roster_props(3, 2))
