@@ -29,7 +29,7 @@ def label_restore(props: BootstrapProps) -> None:
             for server in filter(None, (servers.get(node.name) for node in props.control_planes)):
                 server.update(labels={**server.labels, LABEL_RESTORE: now})
     except HetznerError as error:
-        command = f"hcloud server add-label --overwrite {props.control_planes[0].name}"
+        command = f"hcloud server add-label --overwrite {props.control_planes[0].server_id}"
         fix = f"Before you refresh the stack, run `{command} {LABEL_RESTORE}={now}`"
         log_warning(props.urn, f"this restore is not recorded: {error}. {fix}")
 

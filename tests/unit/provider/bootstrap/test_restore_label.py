@@ -31,8 +31,8 @@ BOOTSTRAP = {
     "cluster_name": "demo",
     "talosconfig": "context: planted-talosconfig",
     "restore_from": "./etcd.db",
-    "control_planes": [{"name": "demo-cp-1", "private_address": "10.0.0.11", "public_address": ""}],
 }
+CONTROL_PLANE = {"name": "demo-cp-1", "private_address": "10.0.0.11", "public_address": ""}
 
 
 class Stack:
@@ -40,6 +40,8 @@ class Stack:
 
     def __init__(self, hetzner, monkeypatch):
         self.hetzner = hetzner
+        server_id = str(hetzner.client.servers.get_by_name("demo-cp-1").id)
+        self._inputs = {**BOOTSTRAP, "control_planes": [{**CONTROL_PLANE, "server_id": server_id}]}
         self.gate = Engine(ApiGate)
         self.gate.up(GATE)
         self._monkeypatch = monkeypatch
@@ -52,7 +54,7 @@ class Stack:
         holder = "demo-cp-1" if has_data else None
         self._monkeypatch.setattr(bootstrap, "_find_data_holder", lambda *_, **__: holder)
         self._monkeypatch.setattr(bootstrap, "_talosctl_bootstrap", restore)
-        DictLifeCycle(BootstrapLifeCycle()).update("demo", BOOTSTRAP, BOOTSTRAP)
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", self._inputs, self._inputs)
         self.gate.up(GATE)
 
     def description(self):
@@ -77,6 +79,7 @@ class Stack:
 def stack(monkeypatch):
     StoredObjects(monkeypatch)
     monkeypatch.setattr(BootstrapProps, "locked", lambda _props: nullcontext())
+    monkeypatch.setattr(bootstrap, "_attach_servers", lambda _props: None)
     monkeypatch.setattr(bootstrap, "_wait_for_startup", lambda *_: None)
     times = (datetime(2027, 1, 1, tzinfo=UTC) + timedelta(hours=hour) for hour in count())
     monkeypatch.setattr(restore_label, "datetime", SimpleNamespace(now=lambda _zone: next(times)))
@@ -134,7 +137,8 @@ def test_a_restore_by_an_earlier_release_keeps_its_number(stack):
 def test_a_refused_label_stops_no_restore_and_can_be_added_later(stack, monkeypatch):
     warnings = []
     monkeypatch.setattr(restore_label, "log_warning", lambda _urn, text: warnings.append(text))
-    server = stack.hetzner.client.servers.get_by_name("demo-cp-1")
+    servers = stack.hetzner.client.servers
+    servers.get_by_name("demo-cp-1").update(name="renamed")
     with monkeypatch.context() as outage:
         outage.setattr(
             this_run(), "account", Account(token="x" * 64, endpoint=this_run().account.endpoint)
@@ -142,7 +146,8 @@ def test_a_refused_label_stops_no_restore_and_can_be_added_later(stack, monkeypa
         stack.up(has_data=False)
     assert stack.refreshed_description() is None
 
-    key, value = re.search(r"add-label --overwrite demo-cp-1 (\S+)=(\d+)`", warnings[0]).groups()
+    id_, key, value = re.search(r"add-label --overwrite (\d+) (\S+)=(\d+)`", warnings[0]).groups()
+    server = servers.get_by_id(int(id_))
     server.update(labels={**server.labels, key: value})
 
     assert stack.refreshed_description()
