@@ -65,9 +65,7 @@ def findings(
     """
 
     def postponed(*checks: Callable[[Survey], Iterable[Finding]]) -> Iterator[Finding]:
-        for finding in (finding for check in checks for finding in check(survey)):
-            step = f"first run `{before_refresh}`, then {finding.next_step}"
-            yield replace(finding, next_step=step) if before_refresh else finding
+        return (finding.after(before_refresh) for check in checks for finding in check(survey))
 
     cluster = survey.cluster
     configs = credentials_of(survey.cluster)

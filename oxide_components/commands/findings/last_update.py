@@ -33,8 +33,7 @@ def with_last_update(
         cause = "its creation has not finished"
     problem = ". ".join(filter(None, [cause, _progress(survey), _details(consequences)]))
     others = [finding for finding in findings if not isinstance(finding, Consequence)]
-    step = f"first run `{before_refresh}`, then " if before_refresh else ""
-    return [Finding(subject, problem, step + _next_step(survey)), *others]
+    return [Finding(subject, problem, _next_step(survey)).after(before_refresh), *others]
 
 
 def _cause(update: LastUpdate) -> str:
