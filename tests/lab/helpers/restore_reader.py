@@ -122,6 +122,7 @@ class Reader:
         """Step 3."""
         self.stack.set("app:description", "restored")
         assert "etcd will be restored" not in self.run(command_lines("After a restore")[2])
+        assert self.stack.reported_releases() == []
 
     def _run_on(self, role, command):
         # This saves the talosconfig.

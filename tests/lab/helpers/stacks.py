@@ -277,6 +277,11 @@ class Stack:
         assert process.returncode == 0, process.stdout + process.stderr
         return process.stdout
 
+    def reported_releases(self) -> list[str]:
+        """Return the Helm releases that `oxide diagnose` reports."""
+        subjects = (finding["subject"] for finding in findings_in(self.diagnose("--json").stdout))
+        return [subject for subject in subjects if subject.startswith("Helm release")]
+
     def oxide(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run `oxide`. Its output is not kept in the log."""
         return subprocess.run(

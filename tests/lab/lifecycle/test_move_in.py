@@ -18,6 +18,7 @@ from hcloud.servers import ServerCreatePublicNetwork
 from lab.instance import Lab
 from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.availability import APPLICATION, deployment
+from tests.lab.helpers.examples import CHARTS
 from tests.lab.helpers.inline_manifests import NAMESPACE_KEY, NAMESPACE_PATCH, inventory
 from tests.lab.helpers.node_lab import KUBERNETES_VERSION, eventually
 from tests.lab.helpers.stacks import TRACEBACK, Stack, make_stack, run_shell
@@ -170,6 +171,8 @@ def by_another_stack(lab: Lab, directory: Path) -> OldCluster:
     stack = make_stack(lab, project, "former", controlPlanes="1", workers="1")
     enable_addons(stack, *ADD_ONS)
     stack.up()
+    # Most owners have used the helm command.
+    stack.helm("upgrade", "-n=kube-system", "cilium", str(CHARTS / "cilium"), "--reuse-values")
     cluster = OldCluster(lab, directory, "former-")
     for file in (cluster.talosconfig, cluster.kubeconfig):
         file.write_text(stack.outputs()[file.name])
@@ -235,6 +238,7 @@ def test_a_cluster_moves_in_with_all_its_objects(
     stack.up()
 
     assert len(stack.consistent_nodes()) == 2
+    assert stack.reported_releases() == []
     restored = _objects(lambda *words: stack.kubectl(*words[1:]), KEPT)
     assert {key: restored.get(key) for key in kept} == kept
     # A manual upgrade prunes what the inventory lists and the new machine configs lack.

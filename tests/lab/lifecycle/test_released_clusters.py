@@ -36,6 +36,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
 ) -> None:
     stack = released_stack(lab, tmp_path, version, f"of-{version.replace('.', '-')}")
     use_checkout(stack.project)
+    assert stack.reported_releases() == []
     with untouched_nodes(stack, version, is_encrypted=True):
         planned = stack.planned()
         stack.up()
@@ -44,6 +45,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     replaced = {kind for operation, kind in planned if operation not in ("create", "update")}
     assert replaced <= {"kubernetes:core/v1:Secret", "oxide:index:Repairs"}
     assert stack.up().changes == {}
+    assert stack.reported_releases() == []
     stack.destroy()
     assert stack.cloud_objects() == {}
 

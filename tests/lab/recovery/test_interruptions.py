@@ -16,6 +16,7 @@ import pytest
 
 from lab import orphans
 from tests.lab.helpers.cilium_agents import agent_config
+from tests.lab.helpers.examples import CHARTS
 from tests.lab.helpers.interrupted_runs import UP, kill_when
 from tests.lab.helpers.rollouts import failed_up, stuck_pod_settings, temporary_settings
 from tests.lab.helpers.stacks import TRACEBACK, Stack
@@ -68,6 +69,7 @@ def test_a_release_that_a_killed_run_left_pending_is_repaired_by_the_next_up(sta
     assert release["status"] == "deployed"
     assert int(release["revision"]) == 3
     assert agent_config(stack)["debug"] == "true"
+    assert stack.reported_releases() == []
     assert stack.up().changes == {}
 
 
@@ -81,7 +83,7 @@ def test_helm_can_roll_back_to_the_previous_revision(stack: Stack) -> None:
     stack.helm("rollback", "-n", "kube-system", "cilium", "1", "--wait", "--timeout=2m")
 
     assert agent_config(stack)["debug"] == "false"
-    assert "Helm release cilium: its revision" in stack.diagnose().stdout
+    assert stack.reported_releases() == ["Helm release cilium"]
 
 
 @only_in_soak
@@ -102,6 +104,21 @@ def test_a_refresh_does_not_treat_a_pending_release_as_deployed(stack: Stack) ->
     assert _release(stack)["revision"] == release["revision"]
 
 
+def test_a_refresh_applies_the_value_that_a_manual_upgrade_has_dropped(stack):
+    release = ("-n", "kube-system", "cilium")
+    values = json.loads(stack.helm("get", "values", *release, "-o", "json"))
+    values.pop("debug", None)
+    older = stack.project / "older.json"
+    older.write_text(json.dumps(values))
+    stack.helm("upgrade", *release, str(CHARTS / "cilium"), "-f", str(older), "--wait")
+    assert stack.reported_releases() == ["Helm release cilium"]
+
+    stack.ok("up", "--yes", "--skip-preview", "--refresh")
+
+    assert agent_config(stack)["debug"] == "true"
+    assert stack.reported_releases() == []
+
+
 @only_in_soak
 def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(stack: Stack) -> None:
     crash = stuck_pod_settings("cilium.values", "CrashLoopBackOff")
@@ -119,6 +136,7 @@ def test_crashing_agents_fail_the_update_and_the_revert_repairs_them(stack: Stac
         "--for=condition=Ready",
         "--timeout=0",
     )
+    assert stack.reported_releases() == []
 
 
 @only_in_soak
