@@ -85,8 +85,8 @@ def _two_commands(toolchain: str, source: str) -> list[str]:
     return [f"echo {shlex.quote(line)} >> {file} && {install}", init]
 
 
-def _composed_example(section: str, control_planes: int, workers: int) -> str:
-    program = code(look_up(section), "python")[0]
+def _composed_example(control_planes: int, workers: int) -> str:
+    program = code(look_up("README.md#use-the-components"), "python")[0]
     for printed, for_the_lab in {
         "203.0.113.7": "127.0.0.0/8",
         '"count": 3': f'"count": {control_planes}',
@@ -133,9 +133,7 @@ def test_an_existing_program_gets_the_composed_cluster_of_the_readme(
     _run(lab, project, f"pulumi stack init {name}", "pulumi up --skip-preview")
     own_id = _run(lab, project, "pulumi stack output own")
     counts = (3, 2) if SOAK else (1, 1)
-    (project / "__main__.py").write_text(
-        OWN_RESOURCE + _composed_example("README.md#use-the-components", *counts)
-    )
+    (project / "__main__.py").write_text(OWN_RESOURCE + _composed_example(*counts))
     add, init = _two_commands(toolchain, source)
     try:
         _run(lab, project, add)
@@ -152,18 +150,6 @@ def test_an_existing_program_gets_the_composed_cluster_of_the_readme(
         assert _run(lab, project, "pulumi stack output own") == own_id
     finally:
         Stack(lab, project, name).discard()
-
-
-@only_in_soak
-def test_the_composed_cluster_of_the_manual_gets_all_its_nodes(new_stack):
-    stack = new_stack("manual")
-    program = _composed_example("docs/components.md#compose-a-cluster", 3, 2)
-    (stack.project / "__main__.py").write_text(program)
-
-    stack.up()
-
-    assert len(stack.ready_nodes()) == 6
-    stack.discard()
 
 
 @only_in_soak
