@@ -114,12 +114,10 @@ def _restore(cluster: Cluster) -> None:
         state = cluster.run("kubectl", "get", "configmap", "marker", "-o=jsonpath={.data.state}")
         if state != "saved":
             raise OxideError(f"the ConfigMap marker has the state {state}, not saved")
-    with cluster.recorder.step("restart the kubelets and Cilium"):
-        for address in cluster.private_addresses(f"{NAME}-worker-").values():
-            cluster.run("talosctl", "-n", address, "service", "kubelet", "restart")
-        rollout = ("kubectl", "-n", "kube-system", "rollout")
-        cluster.run(*rollout, "restart", "daemonset/cilium", "deployment/cilium-operator")
+    with cluster.recorder.step("reconnect the nodes and volumes"):
+        cluster.run("bin/oxide", "reconnect", "--after-restore", "--yes")
         cluster.up({})
+        rollout = ("kubectl", "-n", "kube-system", "rollout")
         cluster.run(*rollout, "status", "daemonset/cilium", "--timeout=10m")
         cluster.check(5, *_NEW_VERSIONS)
         cluster.await_pods()

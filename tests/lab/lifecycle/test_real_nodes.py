@@ -28,6 +28,7 @@ from tests.lab.helpers.real_nodes import (
     real_lab,
     responds,
 )
+from tests.lab.helpers.restore_reader import RECONNECTED, Reader
 from tests.lab.helpers.rollouts import failed_up, run_advised_kubectl, temporary_settings
 from tests.lab.helpers.stacks import Stack, run_shell
 from tests.lab.helpers.verify_command import ON_REAL_NODES, passed, verify
@@ -230,6 +231,9 @@ def test_a_lost_control_plane_comes_back_with_the_objects_of_a_snapshot(stack: S
     stack.cloud.servers.get_by_name("real-cp-1").delete()
     for command in restore_commands("All control planes are lost"):
         run_documented(stack, command)
+    reader = Reader(stack)
+    assert RECONNECTED in reader.reconnect()
+    reader.refresh()
 
     assert stack.consistent_nodes() == ["real-cp-1", "real-worker-1"]
     assert "lost" not in stack.kubectl("get", "configmaps", "-o", "name")

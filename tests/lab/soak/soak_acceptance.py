@@ -175,7 +175,7 @@ def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
     assert re.search("DID NOT BOOT after the change cpx32 -> ccx13.* worked: ", top)
     assert "| cpx22 | cpx32 | yes |" in report
     assert re.search(rf"\| {WORKER} \| cpx22 -> cpx32 \| kept: \w{{12}} \| ", report)
-    for step in ("restore an etcd snapshot", "scale down"):
+    for step in ("restore an etcd snapshot", "reconnect", "scale down"):
         assert re.search(rf"\| {step}.* \| done \|", report)
     for step in ("upgrade", "scale-down"):
         assert re.search(rf"\| {step} \| 0 of \d\d+ \| 0.0 s \|", report)
