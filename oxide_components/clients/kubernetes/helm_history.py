@@ -77,9 +77,10 @@ class Revision:
 
     @property
     def is_manual(self) -> bool:
-        """Whether the `helm` command has made it. Pulumi's provider is another field manager."""
+        """Whether the `helm` command has made it. Oxide and `helm test` can add field managers."""
         entries = self.metadata.get("managedFields") or ()
-        return {entry.get("manager", "").lower() for entry in entries} == {"helm"}
+        managers = {entry.get("manager", "").lower() for entry in entries}
+        return "helm" in managers and not any(name.startswith("pulumi") for name in managers)
 
     @property
     def is_complete(self) -> bool:

@@ -62,9 +62,12 @@ def test_an_earlier_failure_is_not_recorded(cluster: StoredObjects, engine: Engi
     [
         (["Helm"], True),
         (["helm"], True),
-        (["pulumi-resource-kubernetes"], False),
+        # As after an update that failed before Helm wrote its revision.
+        (["Helm", "python-urllib3"], True),
+        (["pulumi-kubernetes"], False),
+        (["pulumi-kubernetes", "python-urllib3"], False),
         # As after `helm test`.
-        (["pulumi-resource-kubernetes", "Helm"], False),
+        (["pulumi-kubernetes", "Helm"], False),
     ],
 )
 def test_a_revision_of_the_helm_command_is_recorded(cluster, engine, managers, is_recorded):
