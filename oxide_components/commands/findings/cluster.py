@@ -160,7 +160,7 @@ def _releases(survey: Survey) -> Iterator[Finding]:
     for name in survey.cluster.enabled_releases:
         if revision := (survey.incomplete_releases or {}).get(name):
             problem = f"its {revision} is pending or has failed, or was made with the helm command, so it may not have the settings' values"
-            step = "unless an update is running, run `pulumi up --refresh`, which applies it again"
+            step = "unless an update is running, run `pulumi up --refresh`, which applies the settings' values and can restart its pods"
             yield Consequence(f"{RELEASE} {name}", problem, step)
 
 

@@ -74,7 +74,9 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
 
     def read(self, props: ReleaseDriftProps) -> ReleaseDriftProps:
         try:
-            missing = _missing(KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT), props)
+            api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
+            _announce_reverts(api, props)
+            missing = _missing(api, props)
         except OxideError as error:
             log_warning(props.urn, f"the objects of the Helm releases were not checked: {error}")
             return props
@@ -97,6 +99,19 @@ class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle
     A Pulumi resource that makes `pulumi up --refresh` recreate objects of Helm releases that were
     deleted from the cluster.
     """
+
+
+def _announce_reverts(api: KubernetesApi, props: ReleaseDriftProps) -> None:
+    """Pulumi's diff shows only the new description that causes the upgrade (`lost_changes`)."""
+    for name in props.releases:
+        revision = HelmHistory(api, name).newest()
+        if revision and revision.is_manual:
+            log_warning(
+                props.urn,
+                f"revision {revision.number} of the Helm release {name} was made with the helm "
+                "command. After this refresh, an update replaces its values with those of the "
+                "settings, which can restart its pods. To keep a value, add it to the settings",
+            )
 
 
 def _new_crds(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> list[NeededCrd]:

@@ -112,8 +112,11 @@ def test_a_refresh_applies_the_value_that_a_manual_upgrade_has_dropped(stack):
     older.write_text(json.dumps(values))
     stack.helm("upgrade", *release, str(CHARTS / "cilium"), "-f", str(older), "--wait")
     assert stack.reported_releases() == ["Helm release cilium"]
+    # This update marks the revision, and fails before Helm writes the next one.
+    with temporary_settings(stack, {"cilium.values.operator.image": "oops"}):
+        failed_up(stack)
 
-    stack.ok("up", "--yes", "--skip-preview", "--refresh")
+    assert "can restart its pods" in stack.ok("up", "--yes", "--skip-preview", "--refresh").text
 
     assert agent_config(stack)["debug"] == "true"
     assert stack.reported_releases() == []

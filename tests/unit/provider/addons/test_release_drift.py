@@ -97,3 +97,22 @@ def test_a_refresh_with_an_unreachable_api_warns_and_keeps_the_known_drift(
 
     assert "were not checked" in warnings[0]
     assert engine.previewed(WANTED)
+
+
+@pytest.mark.parametrize(
+    ("release", "manager", "count"),
+    [("cilium", "Helm", 1), ("cilium", "pulumi-kubernetes", 0), ("hcloud-csi", "Helm", 0)],
+)
+def test_a_refresh_announces_the_revert_of_a_manual_revision_of_its_own_releases(
+    cluster, engine, monkeypatch, release, manager, count
+):
+    warnings = []
+    monkeypatch.setattr(release_drift, "log_warning", lambda _urn, text: warnings.append(text))
+    cluster.add_revision(release, 2, "deployed", manifest=MANIFEST)
+    metadata = cluster.objects[f"{SYSTEM}/secrets/{release}.v2"]["metadata"]
+    metadata["managedFields"] = [{"manager": manager}]
+
+    engine.refresh()
+
+    assert len(warnings) == count
+    assert all("revision 2 of the Helm release cilium" in warning for warning in warnings)
