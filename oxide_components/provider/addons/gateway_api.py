@@ -34,9 +34,6 @@ _CHANNEL: Final = "gateway.networking.k8s.io/channel"
 _SOURCE: Final = "https://raw.githubusercontent.com/kubernetes-sigs/gateway-api/{}/config/crd/{}/gateway.networking.k8s.io_{}.yaml"
 
 _OFFICIAL: Final = "kubernetes-sigs/gateway-api"
-_EXPERIMENTAL: Final = (
-    f"https://github.com/{_OFFICIAL}/releases/download/{{}}/experimental-install.yaml"
-)
 
 _ALWAYS_V1: Final = ("gatewayclasses", "gateways", "grpcroutes", "httproutes")
 _NEEDED_AS_V1: Final[Mapping[str, Sequence[str]]] = {
@@ -268,31 +265,47 @@ class _DeniedError(OxideError):
 
 
 def _outdated_reason(props: GatewayApiProps) -> str | None:
-    """Name the CRDs that the cluster would keep, although Cilium cannot work with them."""
-    names = []
+    """Name the CRDs with which Cilium could not work after the update."""
+    kept, applied = [], []
     with suppress(OxideError):
         api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
         for definition in definitions(props.version, props.manifest, props.urn):
-            kind = definition["metadata"]["name"].partition(".")[0]
-            if kind in _NEEDED_AS_V1.get(props.version, ()) and _stays_without_v1(api, definition):
-                names.append(kind)
-    if not names:
-        return None
-    return (
-        f"the cluster's experimental Gateway API CRDs {', '.join(names)} lack the version v1, "
-        "without which Cilium serves no Gateway. Oxide does not replace them, because the standard "
-        "channel would remove fields. Run `kubectl apply --server-side --force-conflicts -f "
-        f"{_EXPERIMENTAL.format(props.version)}`, and then `pulumi up`"
-    )
+            name = definition["metadata"]["name"]
+            kind = name.partition(".")[0]
+            if kind not in _NEEDED_AS_V1.get(props.version, ()):
+                continue
+            installed = api.call("GET", f"{DEFINITIONS}/{name}")
+            if installed and _serves_v1(installed):
+                continue
+            if not _serves_v1(definition):
+                applied.append(kind)
+            elif installed and _kept_reason(_annotations(installed), _annotations(definition)):
+                kept.append(kind)
+    harm = "lack the version v1, without which Cilium serves no Gateway"
+    if applied:
+        return (
+            f"cilium.gatewayApiManifest: the CRDs {', '.join(applied)} in {_shown(props.manifest)} "
+            f"{harm}. Use the CRDs of Gateway API {props.version}, or remove the setting"
+        )
+    if kept:
+        files = " ".join(
+            f"-f {_SOURCE.format(props.version, 'experimental', kind)}" for kind in kept
+        )
+        return (
+            f"the cluster's experimental Gateway API CRDs {', '.join(kept)} {harm}. Oxide does not "
+            "replace them, because the standard channel would remove fields. Run "
+            f"`kubectl apply --server-side --force-conflicts {files}`, and then `pulumi up`"
+        )
+    return None
 
 
-def _stays_without_v1(api: KubernetesApi, definition: Mapping[str, Any]) -> bool:
-    installed = api.call("GET", f"{DEFINITIONS}/{definition['metadata']['name']}")
-    if installed is None:
-        return False
-    present, wanted = (crd["metadata"].get("annotations") or {} for crd in (installed, definition))
-    served = [entry["name"] for entry in list_at(installed, "spec.versions") if entry["served"]]
-    return bool(_kept_reason(present, wanted)) and "v1" not in served
+def _serves_v1(definition: Mapping[str, Any]) -> bool:
+    versions = list_at(definition, "spec.versions")
+    return any(entry.get("name") == "v1" and entry.get("served") for entry in versions)
+
+
+def _annotations(definition: Mapping[str, Any]) -> Mapping[str, str]:
+    return definition["metadata"].get("annotations") or {}
 
 
 def _denied_reason(props: GatewayApiProps) -> str | None:
@@ -312,8 +325,8 @@ def _apply_or_keep(
     """Apply a CRD, or return the reason why the cluster keeps the CRD that it has."""
     name = definition["metadata"]["name"]
     installed = api.call("GET", f"{DEFINITIONS}/{name}")
-    present = (installed and installed["metadata"].get("annotations")) or {}
-    wanted = definition["metadata"].get("annotations") or {}
+    present = _annotations(installed) if installed else {}
+    wanted = _annotations(definition)
     if reason := _kept_reason(present, wanted):
         return reason
     path = f"{DEFINITIONS}/{name}?fieldManager=oxide&force=true{query}"

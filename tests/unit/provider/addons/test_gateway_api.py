@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -171,8 +172,7 @@ def _with_standard_bundle(
     """Fake a cluster whose policy denies the experimental channel, and return the inputs."""
 
     def crd(version: str, channel: str) -> dict[str, Any]:
-        metadata = {"name": "tlsroutes", "annotations": {VERSION: version, CHANNEL: channel}}
-        return {"kind": "CustomResourceDefinition", "metadata": metadata}
+        return _crd("tlsroutes", version, channel, "v1")
 
     def answer(_api: object, _server: str, method: str, *_: object) -> tuple[int, bytes]:
         if method == "GET":
@@ -244,6 +244,13 @@ def test_the_preview_applies_crds_only_as_a_dry_run(
     assert [query.get("dryRun") for query in queries] == [["All"]]
 
 
+def _crd(kind, version, channel, served):
+    annotations = {VERSION: version, CHANNEL: channel}
+    metadata = {"name": f"{kind}.gateway.networking.k8s.io", "annotations": annotations}
+    spec = {"versions": [{"name": served, "served": True}]}
+    return {"kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec}
+
+
 @pytest.mark.parametrize(
     ("kind", "channel", "served", "old_version", "is_refused"),
     [
@@ -258,15 +265,9 @@ def test_the_preview_applies_crds_only_as_a_dry_run(
 def test_a_kept_crd_that_cilium_cannot_use_stops_only_a_change_of_cilium(
     tmp_path, monkeypatch, kind, channel, served, old_version, is_refused
 ):
-    def crd(version, channel, served):
-        annotations = {VERSION: version, CHANNEL: channel}
-        metadata = {"name": f"{kind}.gateway.networking.k8s.io", "annotations": annotations}
-        spec = {"versions": [{"name": served, "served": True}]}
-        return {"kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec}
-
-    monkeypatch.setattr(KubernetesApi, "call", lambda *_: crd("v1.4.1", channel, served))
+    monkeypatch.setattr(KubernetesApi, "call", lambda *_: _crd(kind, "v1.4.1", channel, served))
     file = tmp_path / "crds.yaml"
-    file.write_text(json.dumps(crd("v1.6.1", "standard", "v1")))
+    file.write_text(json.dumps(_crd(kind, "v1.6.1", "standard", "v1")))
     news = {
         "version": "v1.6.1",
         "manifest": str(file),
@@ -276,3 +277,46 @@ def test_a_kept_crd_that_cilium_cannot_use_stops_only_a_change_of_cilium(
     olds = {**news, "version": old_version, "restores": None} if old_version else {}
 
     assert bool(_refusals(olds, news)) == is_refused
+
+
+def test_the_advice_updates_only_the_crd_that_lacks_v1(tmp_path, monkeypatch):
+    installed = {
+        "tlsroutes": _crd("tlsroutes", "v1.4.1", "experimental", "v1alpha2"),
+        "gateways": _crd("gateways", "v1.4.1", "standard", "v1"),
+    }
+    monkeypatch.setattr(
+        KubernetesApi, "call", lambda _api, _method, path: installed[Path(path).name.split(".")[0]]
+    )
+    file = tmp_path / "crds.yaml"
+    wanted = (_crd(kind, "v1.6.1", "standard", "v1") for kind in installed)
+    file.write_text("\n---\n".join(map(json.dumps, wanted)))
+    news = {"version": "v1.6.1", "manifest": str(file), "kubeconfig": kubeconfig(300)}
+
+    (refusal,) = _refusals({}, news)
+
+    (url,) = re.findall(r"-f ([^ `]+)", refusal)
+    assert url.endswith("/v1.6.1/config/crd/experimental/gateway.networking.k8s.io_tlsroutes.yaml")
+
+
+@pytest.mark.parametrize(
+    ("installed", "version", "is_refused"),
+    [
+        (None, "v1.6.1", True),
+        (_crd("referencegrants", "v1.4.1", "standard", "v1beta1"), "v1.6.1", True),
+        (_crd("referencegrants", "v1.6.1", "standard", "v1"), "v1.6.1", False),
+        (None, "v1.4.1", False),
+    ],
+)
+def test_an_old_manifest_is_refused_only_if_cilium_would_lack_a_crd(
+    tmp_path, monkeypatch, installed, version, is_refused
+):
+    monkeypatch.setattr(KubernetesApi, "call", lambda *_: installed)
+    file = tmp_path / "crds.yaml"
+    file.write_text(json.dumps(_crd("referencegrants", "v1.4.1", "standard", "v1beta1")))
+    news = {"version": version, "manifest": str(file), "kubeconfig": kubeconfig(300)}
+
+    refusals = _refusals({}, news)
+
+    assert [text.partition(":")[0] for text in refusals] == [
+        "cilium.gatewayApiManifest"
+    ] * is_refused
