@@ -72,7 +72,7 @@ class Revival:
             # The new Node can get another pod CIDR.
             delete_pods_on(self._api, self._name)
             self._machine.run_once("service", "kubelet", "restart")
-            remedy = "its kubelet was restarted to register the node again"
+            remedy = "its pods were deleted, and its kubelet was restarted to register it again"
             log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {remedy}")
             # Restart only once: if the kubelet still does not register, the cause is elsewhere.
             self._missing_since = math.inf

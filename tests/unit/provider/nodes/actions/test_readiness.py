@@ -321,7 +321,7 @@ def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
     deleted = [entry.args[1] for entry in call.call_args_list if entry.args[0] == "DELETE"]
     assert deleted == [f"/api/v1/namespaces/default/pods/pod-on-{name}"]
     assert cluster.messages == [
-        f"{name} had no Node object in Kubernetes; its kubelet was restarted to register the node again"
+        f"{name} had no Node object in Kubernetes; its pods were deleted, and its kubelet was restarted to register it again"
     ]
 
 
