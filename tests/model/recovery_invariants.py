@@ -14,7 +14,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from .advice import PLAIN_UP, advice_in
-from .desired_settings import ClusterSpec, Pool
+from .desired_settings import ClusterSpec, Pool, node_of
 from .flaws import BAD, PATCHES, TYPES
 from .program import OXIDE_PREFIX, SERVER
 from .state import Run
@@ -105,7 +105,7 @@ def converge(life: "Life", spec: ClusterSpec) -> bool:
             life.refresh()
         elif unrecorded(life) and "oxide recover" in str(life.messages):
             life.recover()
-        elif _SECOND_RUN in str(run.failures) and _SECOND_RUN not in followed:
+        elif _needs_second_run(life, run) and _SECOND_RUN not in followed:
             # A known limit. The next run has to succeed.
             followed.add(_SECOND_RUN)
         elif not run.ok and must_succeed:
@@ -134,6 +134,17 @@ def converge(life: "Life", spec: ClusterSpec) -> bool:
         else:
             return True
     raise AssertionError(f"up does not converge in {_MAX_RUNS} runs: {life.engine.last.failures}")
+
+
+def _needs_second_run(life: "Life", run: Run) -> bool:
+    """Whether the run has met a known limit of reverts that precede a node's first update."""
+    created = {name for operation, _, name in run.ops if operation == "create"}
+    if run.failures and run.failures.keys() <= created:
+        servers = [life.world.server_named(node_of(name)) for name in run.failures]
+        at_boot = [flaw for flaw in life.world.flaws if flaw.after_reboot]
+        if all(server and any(flaw.breaks(server) for flaw in at_boot) for server in servers):
+            return True
+    return _SECOND_RUN in str(run.failures)
 
 
 def check_advice(life: "Life") -> None:

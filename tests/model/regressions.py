@@ -988,4 +988,16 @@ REGRESSIONS = (
         ),
         skips_recovery=True,
     ),
+    Story(
+        seed=20270374,
+        steps=(
+            Step(
+                action="pool_sysctl",
+                value=3,
+                pool="a",
+                flaw=Flaw(setting="pool_sysctl", part="kubelet", after_reboot=True),
+                faults=Faults(locked_out=("Talos", "Kubernetes")),
+            ),
+        ),
+    ),
 )
