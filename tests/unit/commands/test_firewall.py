@@ -11,6 +11,8 @@ import pytest
 from hcloud.firewalls import FirewallResource
 
 from oxide_components.commands.__main__ import main
+from oxide_components.commands.command_line import parse
+from oxide_components.commands.dispatch import run_at_hetzner
 from oxide_components.common.facts import naming
 from oxide_components.provider.hetzner import temporary_access
 from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
@@ -113,9 +115,10 @@ def test_the_access_to_another_stack_is_left_alone(demo: SurveyedCluster) -> Non
 
 def test_jobs_that_run_at_once_keep_their_own_access(demo: SurveyedCluster) -> None:
     def at_once(action: str, *addresses: str) -> None:
-        commands = [["firewall", action, "--address", address] for address in addresses]
+        commands = [parse(["firewall", action, "--address", address]) for address in addresses]
+        # Not `main`, which replaces the `sys.stdout` that the other threads are printing to.
         with ThreadPoolExecutor() as threads:
-            assert set(threads.map(main, commands)) == {0}
+            assert set(threads.map(run_at_hetzner, commands)) == {0}
 
     at_once("open", RUNNER, RUNNER, OTHER)
     assert _reachable_servers(demo) == _reachable_servers(demo, OTHER) == CONTROL_PLANES
