@@ -14,7 +14,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 
 from .api import KubernetesApi
-from .helm_history import NAMESPACE, HelmHistory, owned_by
+from .helm_history import NAMESPACE, Revision, owned_by
 
 WORKLOADS: Final = ("DaemonSet", "Deployment", "StatefulSet")
 
@@ -66,15 +66,8 @@ class ReleaseObject:
             )
 
 
-def release_objects(api: KubernetesApi, release: str) -> list[ReleaseObject] | None:
-    """
-    Fetch each object of a Helm release from the cluster, in the order of the release's manifest.
-
-    Return None if the release is not installed.
-    """
-    revision = HelmHistory(api, release).newest()
-    if not revision:
-        return None
+def release_objects(api: KubernetesApi, release: str, revision: Revision) -> list[ReleaseObject]:
+    """Fetch each object of a revision from the cluster, in the order of its manifest."""
     manifests = parsed_manifest(release, revision.release.get("manifest") or "").values()
     lasting = [manifest for manifest in manifests if manifest["kind"] not in _TRANSIENT]
     return looked_up(api, release, lasting)

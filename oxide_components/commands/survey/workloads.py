@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.helm_history import NAMESPACE
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory
 from oxide_components.clients.kubernetes.objects import ready_condition
 from oxide_components.clients.kubernetes.release_objects import (
     WORKLOADS,
@@ -63,10 +63,10 @@ class Backups:
 
 def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Component]:
     for release in cluster.enabled_releases:
-        objects = release_objects(api, release)
-        if objects is None:
+        if revision := HelmHistory(api, release).newest():
+            yield from _workloads_and_missing(api, release_objects(api, release, revision))
+        else:
             yield Component(kind=RELEASE, name=release)
-        yield from _workloads_and_missing(api, objects or ())
     yield from _workloads_and_missing(api, looked_up(api, "", cluster.manifests))
 
 

@@ -3,12 +3,12 @@ Compare the Helm releases of Cilium and the add-ons with the cluster: report con
 CRDs in the preview, and recreate objects that were deleted.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.clients.kubernetes.helm_history import HelmHistory
+from oxide_components.clients.kubernetes.helm_history import HelmHistory, Revision
 from oxide_components.clients.kubernetes.release_objects import (
     ReleaseObject,
     release_objects,
@@ -75,8 +75,9 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
     def read(self, props: ReleaseDriftProps) -> ReleaseDriftProps:
         try:
             api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
-            _announce_reverts(api, props)
-            missing = _missing(api, props)
+            revisions = _newest_revisions(api, props.releases)
+            _announce_reverts(revisions, props.urn)
+            missing = _missing(api, revisions)
         except OxideError as error:
             log_warning(props.urn, f"the objects of the Helm releases were not checked: {error}")
             return props
@@ -89,7 +90,7 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
 
     def update(self, _olds: ReleaseDriftProps, news: ReleaseDriftProps) -> ReleaseDriftProps:
         api = KubernetesApi(news.kubeconfig)
-        for deleted in _missing(api, news):
+        for deleted in _missing(api, _newest_revisions(api, news.releases)):
             deleted.restore(api)
         return news
 
@@ -101,13 +102,18 @@ class ReleaseDrift(Resource[ReleaseDriftProps], life_cycle=ReleaseDriftLifeCycle
     """
 
 
-def _announce_reverts(api: KubernetesApi, props: ReleaseDriftProps) -> None:
+def _newest_revisions(api: KubernetesApi, releases: Sequence[str]) -> dict[str, Revision]:
+    """Omit a release that was uninstalled, because Pulumi's Kubernetes provider handles that."""
+    newest = {name: HelmHistory(api, name).newest() for name in releases}
+    return {name: revision for name, revision in newest.items() if revision}
+
+
+def _announce_reverts(revisions: Mapping[str, Revision], urn: str | None) -> None:
     """Pulumi's diff shows only the new description that causes the upgrade (`lost_changes`)."""
-    for name in props.releases:
-        revision = HelmHistory(api, name).newest()
-        if revision and revision.is_manual:
+    for name, revision in revisions.items():
+        if revision.is_manual:
             log_warning(
-                props.urn,
+                urn,
                 f"revision {revision.number} of the Helm release {name} was made with the helm "
                 "command. After this refresh, an update replaces its values with those of the "
                 "settings, which can restart its pods. To keep a value, add it to the settings",
@@ -150,14 +156,11 @@ def _conflicts(
     return errors
 
 
-def _missing(api: KubernetesApi, props: ReleaseDriftProps) -> list[ReleaseObject]:
-    """
-    Return the objects that belong to the Helm releases, but are missing from the cluster.
-
-    A release that was uninstalled altogether is skipped, because Pulumi's Kubernetes provider
-    handles that case.
-    """
-    objects = (
-        chart_object for name in props.releases for chart_object in release_objects(api, name) or ()
-    )
-    return [chart_object for chart_object in objects if chart_object.live is None]
+def _missing(api: KubernetesApi, revisions: Mapping[str, Revision]) -> list[ReleaseObject]:
+    """Return the objects that belong to the Helm releases, but are missing from the cluster."""
+    return [
+        chart_object
+        for name, revision in revisions.items()
+        for chart_object in release_objects(api, name, revision)
+        if chart_object.live is None
+    ]

@@ -8,7 +8,6 @@ import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS, HelmHistory
-from oxide_components.clients.kubernetes.release_objects import release_objects
 from oxide_components.errors import OxideError
 from tests.support.certificates import kubeconfig
 from tests.support.helm_storage import SECRETS, Storage
@@ -156,5 +155,5 @@ def test_reading_a_release_downloads_no_more_revisions_than_needed(monkeypatch, 
     monkeypatch.setattr(api, "items", items)
 
     assert HelmHistory(api, "cilium").values() == {"newest": True}
-    assert release_objects(api, "cilium") == []
+    assert HelmHistory(api, "cilium").newest().number == 9
     assert len(received) == 2 * downloads

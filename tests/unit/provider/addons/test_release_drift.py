@@ -2,6 +2,7 @@
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.release_drift import ReleaseDrift
 from tests.support.certificates import kubeconfig
@@ -116,3 +117,18 @@ def test_a_refresh_announces_the_revert_of_a_manual_revision_of_its_own_releases
 
     assert len(warnings) == count
     assert all("revision 2 of the Helm release cilium" in warning for warning in warnings)
+
+
+def test_a_refresh_downloads_a_release_once(cluster, engine, monkeypatch):
+    paths = []
+    items = KubernetesApi.items
+
+    def recorded_items(api, path):
+        paths.append(path)
+        return items(api, path)
+
+    monkeypatch.setattr(KubernetesApi, "items", recorded_items)
+
+    engine.refresh()
+
+    assert sum("cilium" in path for path in paths) == 1
