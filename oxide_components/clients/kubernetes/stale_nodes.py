@@ -35,12 +35,13 @@ def delete_pods_on(api: KubernetesApi, name: str) -> None:
         api.call("DELETE", "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"]))
 
 
+def pod_deletion_command(name: str) -> str:
+    return f"kubectl delete pods -A --wait=false --field-selector spec.nodeName={name}"
+
+
 def registration_command(name: str, address: str) -> str:
     """A kubelet creates its Node only at startup, and the new Node can get another pod CIDR."""
-    return (
-        f"kubectl delete pods -A --wait=false --field-selector spec.nodeName={name} && "
-        f"talosctl -n {address} service kubelet restart"
-    )
+    return f"{pod_deletion_command(name)} && talosctl -n {address} service kubelet restart"
 
 
 def stale_node_fix(name: str, address: str) -> str:

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.stale_nodes import delete_pods_on
+from oxide_components.clients.kubernetes.stale_nodes import delete_pods_on, pod_deletion_command
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
@@ -69,14 +69,25 @@ class Revival:
         elif self._missing_since is None:
             self._missing_since = now
         elif now - self._missing_since >= REGISTRATION_TIMEOUT:
-            # The new Node can get another pod CIDR.
-            delete_pods_on(self._api, self._name)
-            self._machine.run_once("service", "kubelet", "restart")
-            remedy = "its pods were deleted, and its kubelet was restarted to register it again"
-            log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {remedy}")
+            self._register_again()
             # Restart only once: if the kubelet still does not register, the cause is elsewhere.
             self._missing_since = math.inf
         return kube_node
+
+    def _register_again(self) -> None:
+        try:
+            # The new Node can get another pod CIDR.
+            delete_pods_on(self._api, self._name)
+            remedy = "its pods were deleted, and its kubelet was restarted to register it again"
+        except ApiUnavailableError as error:
+            # Continue, because an admission webhook can fail until its pod on this node is back.
+            remedy = (
+                "its kubelet was restarted to register it again. Its pods may have outdated IP "
+                f"addresses, but could not be deleted: {error}. Once that is fixed, run "
+                f"`{pod_deletion_command(self._name)}`"
+            )
+        self._machine.run_once("service", "kubelet", "restart")
+        log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {remedy}")
 
     def _has_pods(self) -> bool:
         """Return whether pods may be running on the node; False if the Kubernetes API is down."""

@@ -8,6 +8,7 @@ from unittest.mock import DEFAULT, Mock
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.clients.talos.node_api import Service, TalosNode
@@ -323,6 +324,28 @@ def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
     assert cluster.messages == [
         f"{name} had no Node object in Kubernetes; its pods were deleted, and its kubelet was restarted to register it again"
     ]
+
+
+def test_a_node_registers_again_although_a_webhook_keeps_its_pods(cluster, monkeypatch):
+    """The webhook's own pod can be on that node."""
+    name = "demo-worker-1"
+    restarted = _delete_node(cluster, name, monkeypatch)
+    cluster.fake.pdb_blocked = {name}
+
+    def refuse_deletions(method, *_):
+        if method == "DELETE":
+            raise ApiUnavailableError("failed calling webhook")
+        return DEFAULT
+
+    call = Mock(wraps=cluster.fake.call, side_effect=refuse_deletions)
+    monkeypatch.setattr(cluster.fake, "call", call)
+
+    update(cluster, name, **config(name, **LABELS))
+
+    assert restarted == [name]
+    (warning,) = cluster.messages
+    assert "failed calling webhook" in warning
+    assert f"`kubectl delete pods -A --wait=false --field-selector spec.nodeName={name}`" in warning
 
 
 def test_a_new_node_registers_again_if_its_node_object_is_deleted(
