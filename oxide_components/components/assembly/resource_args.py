@@ -26,7 +26,7 @@ from oxide_components.components.servers.workers import planned_workers, worker_
 from oxide_components.engine.component import computed, with_run_error
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
-from oxide_components.provider.addons.gateway_api import download_source
+from oxide_components.provider.addons.gateway_api import crd_source
 from oxide_components.provider.backups.stored_snapshot import snapshot_file
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityArgs
 from oxide_components.provider.machine_config.config_validation import (
@@ -47,7 +47,7 @@ from .context import Assembly
 
 def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdentityArgs:
     """Return the arguments of `ClusterIdentity`: the immutable settings and the versions."""
-    download = download_source(config.cilium.gateway_api_manifest)
+    crds = crd_source(config.cilium.gateway_api_manifest)
     return {
         **config.address_plan.texts,
         "cluster_name": config.cluster_name,
@@ -66,7 +66,7 @@ def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdent
         "generation": generation if (generation := config.credentials.generation) > 1 else None,
         "secrets_file": config.backup.secrets_file,
         "fixed_addresses": _fixed_addresses(config),
-        "gateway_api": config.stored("cilium", download) if config.cilium.gateway_api else "",
+        "gateway_api": config.stored("cilium", crds) if config.cilium.gateway_api else "",
         "node_profiles": cast_input(profiles),
     }
 

@@ -120,7 +120,7 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         """
         if not is_known(news.version) or (olds and not self.diff(olds, news)):
             return []
-        reason = unavailable_reason(news.version, news.manifest or _OFFICIAL, news.urn)
+        reason = unavailable_reason(news.version, crd_source(news.manifest), news.urn)
         if reason is None and news.kubeconfig and is_known(news.kubeconfig):
             changes_cilium = olds is None or olds.version != news.version
             reason = (changes_cilium and _outdated_reason(news)) or _denied_reason(news)
@@ -197,14 +197,8 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
     return documents
 
 
-def download_source(manifest: str | None) -> str:
-    """
-    Return where the CRDs are downloaded from: the URL in `manifest`, or the name of the official
-    repository if `manifest` is None.
-
-    Return an empty string if `manifest` is a local file.
-    """
-    return _OFFICIAL if manifest is None else manifest if "://" in manifest else ""
+def crd_source(manifest: str | None) -> str:
+    return manifest or _OFFICIAL
 
 
 def unavailable_reason(version: str, source: str, urn: str | None) -> str | None:

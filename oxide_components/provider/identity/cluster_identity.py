@@ -106,7 +106,7 @@ class ClusterIdentityArgs(Ranges):
     """
     gateway_api: NotRequired[pulumi.Input[str]]
     """
-    Source from which the Gateway API CRDs are downloaded. The preview checks that it is available.
+    Source from which the Gateway API CRDs are loaded. The preview checks that it is available.
     Default: none.
     """
     node_profiles: NotRequired[str]
@@ -162,6 +162,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
                 reasons.append(client_problem(news.talos_version))
         if not any(reasons):
             reasons += config_refusals(olds, news)
+            _warn_of_gateway_outage(olds, news)
         reasons += need_refusals(olds, news)
         if olds is None:
             reasons.append(taken_refusal(news.run, news.cluster_name))
@@ -177,11 +178,6 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             log_warning(news.urn, other)
         if newer := newer_versions(*news.versions, untested=news.untested_versions):
             log_info(news.urn, newer)
-        # Earlier releases of Oxide recorded None, with or without the Gateway API.
-        has_gateways = news.gateway_api and olds.gateway_api != ""
-        if has_gateways and olds.cilium_version not in ("", news.cilium_version):
-            text = "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s"
-            log_warning(news.urn, f"{text} (docs/upgrades.md#what-can-still-fail)")
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
         # `read` gets `allows_current` from the stored outputs, which only an update changes.
         is_toggled = olds.allows_current != news.allows_current
@@ -271,3 +267,13 @@ def _recorded(props: IdentityProps) -> IdentityProps:
     uid = props.uid or secrets.token_hex(8)
     Handovers.of(props).record_uid(uid)
     return replace(props, admin_cidrs=admin_cidrs, uid=uid)
+
+
+def _warn_of_gateway_outage(olds: IdentityProps | None, news: IdentityProps) -> None:
+    """`olds` must be the old inputs: enabling the Gateway API does not update the outputs."""
+    # Earlier releases of Oxide recorded None, with or without the Gateway API.
+    if not (olds and olds.gateway_api != "" and news.gateway_api):
+        return
+    if olds.cilium_version not in ("", news.cilium_version):
+        text = "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s"
+        log_warning(news.urn, f"{text} (docs/upgrades.md#what-can-still-fail)")

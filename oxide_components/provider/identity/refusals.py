@@ -24,7 +24,7 @@ def address_conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[s
 
 
 def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | None:
-    """Return an error if the Gateway API CRDs that this run needs cannot be downloaded."""
+    """Return an error if the Gateway API CRDs that this run needs cannot be loaded."""
     if not news.gateway_api:
         return None
     version = gateway_api_of(news.cilium_version)

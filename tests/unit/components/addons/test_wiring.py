@@ -27,6 +27,17 @@ def _record_cluster(**addons: Any) -> Recorder:
     return record(lambda: Cluster("x", args))
 
 
+def test_the_identity_knows_of_gateways_whose_crds_come_from_a_file(tmp_path):
+    """It warns about them before a Cilium upgrade."""
+    file = tmp_path / "crds.yaml"
+    file.write_text("kind: CustomResourceDefinition")
+    cilium = {"gateway_api": True, "gateway_api_manifest": str(file)}
+
+    recorder = record(lambda: Cluster("x", {"admin_cidrs": ["203.0.113.7/32"], "cilium": cilium}))
+
+    assert recorder.named("x-identity").inputs["gateway_api"] == str(file)
+
+
 def test_the_token_is_in_one_secret_and_nowhere_in_plain_text() -> None:
     recorder = _record_cluster(csi=True)
     secret = recorder.named("x-hcloud", SECRET)

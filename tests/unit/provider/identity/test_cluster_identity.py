@@ -196,11 +196,28 @@ def test_a_cilium_upgrade_warns_only_clusters_with_the_gateway_api(
 ):
     warnings = []
     monkeypatch.setattr(cluster_identity, "log_warning", lambda _urn, text: warnings.append(text))
+    monkeypatch.setattr(refusals, "unavailable_reason", lambda *_: None)
     olds = {**_recorded(), "gateway_api": old_source, "cilium_version": "1.19.4"}
+    engine = Engine(ClusterIdentity)
+    engine.recorded(olds, olds)
 
-    provider.diff("demo", olds, {**olds, "gateway_api": new_source, "cilium_version": version})
+    engine.previewed({**NEW_CLUSTER, "gateway_api": new_source, "cilium_version": version})
 
     assert any("Gateways can be down" in text for text in warnings) == warns
+
+
+def test_a_cilium_upgrade_warns_about_gateways_that_were_enabled_after_creation(monkeypatch):
+    warnings = []
+    monkeypatch.setattr(cluster_identity, "log_warning", lambda _urn, text: warnings.append(text))
+    monkeypatch.setattr(refusals, "unavailable_reason", lambda *_: None)
+    engine = Engine(ClusterIdentity)
+    chosen = {"kubernetes_version": "1.35.4", "cilium_version": "1.19.4"}
+    engine.up({**NEW_CLUSTER, **chosen, "gateway_api": ""})
+    engine.up({**NEW_CLUSTER, "gateway_api": "crds"})
+
+    engine.previewed({**NEW_CLUSTER, "gateway_api": "crds", "cilium_version": "1.19.5"})
+
+    assert sum("Gateways can be down" in text for text in warnings) == 1
 
 
 def test_a_missing_talosctl_fails_the_preview_of_a_new_cluster_only(
