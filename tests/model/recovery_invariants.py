@@ -142,7 +142,8 @@ def _needs_second_run(life: "Life", run: Run) -> bool:
     if run.failures and run.failures.keys() <= created:
         servers = [life.world.server_named(node_of(name)) for name in run.failures]
         at_boot = [flaw for flaw in life.world.flaws if flaw.after_reboot]
-        if all(server and any(flaw.breaks(server) for flaw in at_boot) for server in servers):
+        are_workers = all(server and not server.is_control_plane for server in servers)
+        if are_workers and all(any(flaw.breaks(server) for flaw in at_boot) for server in servers):
             return True
     return _SECOND_RUN in str(run.failures)
 
