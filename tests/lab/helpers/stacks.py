@@ -279,8 +279,12 @@ class Stack:
 
     def reported_releases(self) -> list[str]:
         """Return the Helm releases that `oxide diagnose` reports."""
-        subjects = (finding["subject"] for finding in findings_in(self.diagnose("--json").stdout))
-        return [subject for subject in subjects if subject.startswith("Helm release")]
+        text = self.diagnose().stdout
+        (checked,) = re.findall(r"(?m)^Checked: ([^.]*)", text)
+        assert "Cilium and add-ons" in " ".join(checked.split()), text
+        # The finding about an unfinished update would replace those about releases.
+        assert not re.search(r"(?m)^(last update|cluster):", text), text
+        return re.findall(r"(?m)^Helm release [\w-]+", text)
 
     def oxide(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Run `oxide`. Its output is not kept in the log."""
