@@ -118,17 +118,18 @@ def test_the_cluster_has_the_secure_settings(stack: Stack) -> None:
 def test_ctrl_c_stops_a_scale_up(terminal: Terminal, stack: Stack) -> None:
     # The update cannot end before this node has booted.
     last = "prod-worker-5"
-    api.plan_fault(stack.lab, {"kind": "slow_boot", "server": last, "seconds": 20, "count": 1})
+    api.plan_fault(stack.lab, {"kind": "slow_boot", "server": last, "seconds": 40, "count": 1})
     terminal.run("pulumi config set workers 5")
     terminal.start(quick_start.UP, YES)
-    terminal.wait_until_shown("cluster-worker-5 +created")
+    # Between two steps, Pulumi does not always say that the update was canceled.
+    terminal.wait_until_shown(f"waiting for {last}")
 
     terminal.press(CTRL_C)
     code, screen = terminal.finish()
 
     print(screen.rpartition("  Type  ")[2])
     assert code != 0
-    assert "update canceled" in screen
+    assert re.search("error: interrupted.*Run `pulumi up` again to resume", screen)
 
 
 def test_the_command_that_diagnose_prints_finishes_the_scale_up(
@@ -142,6 +143,7 @@ def test_the_command_that_diagnose_prints_finishes_the_scale_up(
 
     terminal.run(command, YES)
 
+    assert findings.startswith("last update: was interrupted at")
     assert findings.count("->") == 1
     assert HEALTHY in terminal.run("bin/oxide diagnose")
     assert ready_rows(terminal.run(quick_start.GET_NODES)) == 8
