@@ -5,8 +5,12 @@ The kubelet of a new server takes over the Node of the same name, and Kubernetes
 provider ID. The cloud controller deletes such a Node only while it is NotReady.
 """
 
-from .api import KubernetesApi
-from .objects import KubeNode
+from http import HTTPStatus
+
+from oxide_components.errors import listed
+
+from .api import ApiUnavailableError, KubernetesApi, refusal_text
+from .objects import KubeNode, qualified_name
 
 _PREFIX = "hcloud://"
 
@@ -31,8 +35,16 @@ def delete_with_pods(api: KubernetesApi, name: str) -> None:
 
 
 def delete_pods_on(api: KubernetesApi, name: str) -> None:
+    """Try all pods before raising, because an admission webhook or policy may keep only some."""
+    refusals = []
     for pod in api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
-        api.call("DELETE", "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"]))
+        path = "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"])
+        status, answer = api.request("DELETE", path)
+        if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.NOT_FOUND:
+            reason = refusal_text(status, answer).rstrip(".")
+            refusals.append(f"pod {qualified_name(pod)}: {reason}")
+    if refusals:
+        raise ApiUnavailableError(f"Kubernetes refuses to delete {listed(refusals, 1, '; and ')}")
 
 
 def pod_deletion_command(name: str) -> str:

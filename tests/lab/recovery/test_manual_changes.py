@@ -277,6 +277,39 @@ def test_the_advised_command_restores_a_deleted_node_object(stack: Stack) -> Non
 
 
 @only_in_soak
+def test_an_update_registers_a_deleted_node_whose_pods_a_webhook_keeps(stack):
+    stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=120s")
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]}
+    webhook = {
+        "name": "policy.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
+        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "default"}},
+        "rules": [{**rule, "operations": ["DELETE"]}],
+    }
+    kind = "ValidatingWebhookConfiguration"
+    header = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind}
+    stack.apply({**header, "metadata": {"name": "policy"}, "webhooks": [webhook]})
+    on_worker = f"--field-selector=spec.nodeName={WORKER}"
+    before = set(stack.kubectl("get", "pods", on_worker, "-o=name").split())
+    stack.kubectl("delete", "node", WORKER)
+
+    text = stack.ok(*UP, "--refresh").text
+
+    assert stack.ready_nodes() == NODES
+    assert f"refuses to delete pod default/{APPLICATION}-" in text
+    stack.kubectl("delete", kind, "policy")
+    (command,) = set(re.findall(r"run `(kubectl [^`]+)`", text))
+    process = run_shell(stack.lab, stack.project, f'eval "$(bin/oxide access)"\n{command}')
+    assert process.returncode == 0, process.stderr
+    eventually(
+        "the pods are replaced",
+        lambda: before.isdisjoint(stack.kubectl("get", "pods", "-o=name").split()),
+    )
+
+
+@only_in_soak
 def test_a_pdb_keeps_a_no_execute_taint_off_its_node(stack: Stack) -> None:
     stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=120s")
     taints = {"registerWithTaints": [{"key": "db", "effect": "NoExecute"}]}

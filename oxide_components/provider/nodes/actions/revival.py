@@ -82,9 +82,9 @@ class Revival:
         except ApiUnavailableError as error:
             # Continue, because an admission webhook can fail until its pod on this node is back.
             remedy = (
-                "its kubelet was restarted to register it again. Its pods may have outdated IP "
-                f"addresses, but could not be deleted: {error}. Once that is fixed, run "
-                f"`{pod_deletion_command(self._name)}`"
+                "its kubelet was restarted to register it again. Pods with outdated IP addresses "
+                f"may remain: {error}. Check the cluster's admission webhooks and policies, then "
+                f"run `{pod_deletion_command(self._name)}`"
             )
         self._machine.run_once("service", "kubelet", "restart")
         log_warning(self._urn, f"{self._name} had no Node object in Kubernetes; {remedy}")

@@ -2,6 +2,7 @@
 
 import pytest
 
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.clients.kubernetes.helm_history import HelmHistory
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of, delete_with_pods
 from oxide_components.provider.autoscaling import autoscaler_groups
@@ -38,6 +39,22 @@ def test_a_stale_node_is_deleted_with_its_own_pods_only(api, store):
 
     assert list(store.named(NODES)) == ["worker-10"]
     assert list(store.named("/api/v1/pods")) == ["web-on-worker-10", "agent-on-worker-10"]
+
+
+def test_a_pod_that_a_policy_keeps_does_not_keep_the_other_pods(api, store, monkeypatch):
+    for namespace in ("bank", "shop"):
+        store.add_pod(namespace, f"web-of-{namespace}", "worker-1")
+    write = store._write
+
+    def write_or_deny(method, path, body):
+        return (403, {"message": "denied."}) if "/bank/" in path else write(method, path, body)
+
+    monkeypatch.setattr(store, "_write", write_or_deny)
+
+    with pytest.raises(ApiUnavailableError, match=r"pod bank/web-of-bank: denied$"):
+        delete_with_pods(api, "worker-1")
+
+    assert list(store.named("/api/v1/pods")) == ["web-of-bank"]
 
 
 def test_a_restart_of_the_autoscaler_deletes_only_its_pod(api, store):

@@ -8,7 +8,6 @@ from unittest.mock import DEFAULT, Mock
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.clients.talos.node_api import Service, TalosNode
@@ -306,20 +305,25 @@ def _delete_node(cluster: RunningCluster, name: str, monkeypatch: pytest.MonkeyP
     return restarted
 
 
+def _answer_deletions(cluster, monkeypatch, status, body):
+    request = Mock(wraps=cluster.fake.request)
+    request.side_effect = lambda method, *_: (status, body) if method == "DELETE" else DEFAULT
+    monkeypatch.setattr(cluster.fake, "request", request)
+    return request
+
+
 @pytest.mark.parametrize("name", ["demo-cp-1", "demo-worker-1"])
 def test_a_node_whose_node_object_was_deleted_gets_its_kubelet_restarted(
     cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     restarted = _delete_node(cluster, name, monkeypatch)
     cluster.fake.pdb_blocked = {"demo-cp-1", "demo-worker-1"}
-    call = Mock(wraps=cluster.fake.call)
-    call.side_effect = lambda method, *_: None if method == "DELETE" else DEFAULT
-    monkeypatch.setattr(cluster.fake, "call", call)
+    request = _answer_deletions(cluster, monkeypatch, 200, b"{}")
 
     update(cluster, name, **config(name, **LABELS))
 
     assert restarted == [name]
-    deleted = [entry.args[1] for entry in call.call_args_list if entry.args[0] == "DELETE"]
+    deleted = [entry.args[1] for entry in request.call_args_list if entry.args[0] == "DELETE"]
     assert deleted == [f"/api/v1/namespaces/default/pods/pod-on-{name}"]
     assert cluster.messages == [
         f"{name} had no Node object in Kubernetes; its pods were deleted, and its kubelet was restarted to register it again"
@@ -331,14 +335,7 @@ def test_a_node_registers_again_although_a_webhook_keeps_its_pods(cluster, monke
     name = "demo-worker-1"
     restarted = _delete_node(cluster, name, monkeypatch)
     cluster.fake.pdb_blocked = {name}
-
-    def refuse_deletions(method, *_):
-        if method == "DELETE":
-            raise ApiUnavailableError("failed calling webhook")
-        return DEFAULT
-
-    call = Mock(wraps=cluster.fake.call, side_effect=refuse_deletions)
-    monkeypatch.setattr(cluster.fake, "call", call)
+    _answer_deletions(cluster, monkeypatch, 500, b'{"message": "failed calling webhook"}')
 
     update(cluster, name, **config(name, **LABELS))
 
