@@ -70,7 +70,7 @@ def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
         if step.kind == Bootstrap.type_token and step.wanted.get("restore_from"):
             yield OtherChange("restore etcd from the snapshot if etcd has no data")
         elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
-            yield OtherChange("recreate missing objects of Helm releases")
+            yield OtherChange("repair Helm releases that were changed outside Pulumi")
         elif step.kind == Authorities.type_token and step.op != "delete":
             yield OtherChange(
                 "update the credentials (CA rotation or renewal of client certificates)"

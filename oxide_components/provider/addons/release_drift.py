@@ -36,6 +36,8 @@ class ReleaseDriftProps(Properties):
     kubeconfig: Secret = ""
     missing: Sequence[str] | None = None
     """The objects of the Helm releases that the last refresh did not find in the cluster."""
+    manual: Sequence[str] | None = None
+    """The revisions that the `helm` command had made before the last refresh."""
     objects: Sequence[ChartObject] | None = None
     """The objects that the add-ons create. None if Helm takes over existing objects."""
     crds: Sequence[NeededCrd] | None = None
@@ -49,7 +51,8 @@ class ReleaseDriftProps(Properties):
 class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
     """
     Implements the `ReleaseDrift` resource. A refresh records which objects of the Helm releases are
-    missing from the cluster, and the next update recreates them.
+    missing from the cluster, and the next update recreates them. That update also announces the
+    revert of manual revisions.
     """
 
     logs_own_diff = True
@@ -76,17 +79,21 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
         try:
             api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
             revisions = _newest_revisions(api, props.releases)
-            _announce_reverts(revisions, props.urn)
             missing = _missing(api, revisions)
         except OxideError as error:
             log_warning(props.urn, f"the objects of the Helm releases were not checked: {error}")
             return props
-        return replace(props, missing=[str(chart_object) for chart_object in missing] or None)
+        manual = [
+            f"revision {revision.number} of the Helm release {name}"
+            for name, revision in revisions.items()
+            if revision.is_manual
+        ]
+        return replace(props, missing=list(map(str, missing)) or None, manual=manual or None)
 
     def diff(self, olds: ReleaseDriftProps, news: ReleaseDriftProps) -> bool:
-        if olds.missing and news.run.is_update:
-            log_info(news.urn, f"restores deleted objects: {listed(olds.missing)}")
-        return bool(olds.missing)
+        if news.run.is_update:
+            _announce_repairs(olds, news.urn)
+        return bool(olds.missing or olds.manual)
 
     def update(self, _olds: ReleaseDriftProps, news: ReleaseDriftProps) -> ReleaseDriftProps:
         api = KubernetesApi(news.kubeconfig)
@@ -108,16 +115,17 @@ def _newest_revisions(api: KubernetesApi, releases: Sequence[str]) -> dict[str, 
     return {name: revision for name, revision in newest.items() if revision}
 
 
-def _announce_reverts(revisions: Mapping[str, Revision], urn: str | None) -> None:
-    """Pulumi's diff shows only the new description that causes the upgrade (`lost_changes`)."""
-    for name, revision in revisions.items():
-        if revision.is_manual:
-            log_warning(
-                urn,
-                f"revision {revision.number} of the Helm release {name} was made with the helm "
-                "command. After this refresh, an update replaces its values with those of the "
-                "settings, which can restart its pods. To keep a value, add it to the settings",
-            )
+def _announce_repairs(found: ReleaseDriftProps, urn: str | None) -> None:
+    if found.missing:
+        log_info(urn, f"restores deleted objects: {listed(found.missing)}")
+    # Pulumi's diff shows only the new description that causes the upgrade (`lost_changes`).
+    for revision in found.manual or ():
+        log_warning(
+            urn,
+            f"{revision} was made with the helm command. This update replaces its values with "
+            "those of the settings, which can restart its pods. To keep a value, add it to the "
+            "settings",
+        )
 
 
 def _new_crds(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> list[NeededCrd]:

@@ -116,8 +116,13 @@ def test_a_refresh_applies_the_value_that_a_manual_upgrade_has_dropped(stack):
     with temporary_settings(stack, {"cilium.values.operator.image": "oops"}):
         failed_up(stack)
 
-    assert "can restart its pods" in stack.ok("up", "--yes", "--skip-preview", "--refresh").text
+    assert "can restart its pods" in stack.ok("preview", "--refresh").text
+    stack.ok("refresh", "--yes", "--skip-preview")
+    _, _, diagnostics = stack.ok("preview").text.rpartition("Diagnostics:")
+    assert diagnostics.count("can restart its pods") == 1
+    stack.up()
 
+    assert stack.up().changes == {}
     assert agent_config(stack)["debug"] == "true"
     assert stack.reported_releases() == []
 

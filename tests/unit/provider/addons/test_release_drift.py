@@ -104,7 +104,7 @@ def test_a_refresh_with_an_unreachable_api_warns_and_keeps_the_known_drift(
     ("release", "manager", "count"),
     [("cilium", "Helm", 1), ("cilium", "pulumi-kubernetes", 0), ("hcloud-csi", "Helm", 0)],
 )
-def test_a_refresh_announces_the_revert_of_a_manual_revision_of_its_own_releases(
+def test_the_update_after_a_refresh_announces_the_revert_of_a_manual_revision_once(
     cluster, engine, monkeypatch, release, manager, count
 ):
     warnings = []
@@ -114,6 +114,9 @@ def test_a_refresh_announces_the_revert_of_a_manual_revision_of_its_own_releases
     metadata["managedFields"] = [{"manager": manager}]
 
     engine.refresh()
+    assert warnings == []
+    engine.up(WANTED)
+    assert not engine.up(WANTED)
 
     assert len(warnings) == count
     assert all("revision 2 of the Helm release cilium" in warning for warning in warnings)
