@@ -94,7 +94,11 @@ def _as_released(values: Mapping[str, Any], kinds: Mapping[str, Any]) -> dict[st
 def current_stack(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Recorder, Cluster]]:
     """A cluster with a resource of every type."""
     manifest = tmp_path_factory.mktemp("gateway") / "api.yaml"
-    manifest.write_text("kind: CustomResourceDefinition\n")
+    manifest.write_text(
+        "kind: CustomResourceDefinition\n"
+        "metadata: {name: gateways.gateway.networking.k8s.io}\n"
+        "spec: {versions: [{name: v1, served: true}]}\n"
+    )
     clusters: list[Cluster] = []
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("HCLOUD_TOKEN", "planted")

@@ -18,7 +18,7 @@ from oxide_components.clients.kubernetes.api import (
 )
 from oxide_components.common.facts.versions import parse
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.paths import list_at
+from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.common.process.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
@@ -194,6 +194,8 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
         raise OxideError(f"{_shown(manifest)} is not a file of Kubernetes objects") from None
     if not documents:
         raise OxideError(f"{_shown(manifest)} contains no CustomResourceDefinition")
+    if not all(isinstance(value_at(document, "metadata.name"), str) for document in documents):
+        raise OxideError(f"{_shown(manifest)} contains a CustomResourceDefinition without a name")
     return documents
 
 
@@ -208,6 +210,13 @@ def unavailable_reason(version: str, source: str, urn: str | None) -> str | None
     except OxideError as error:
         return str(error)
     return None
+
+
+def new_cluster_reason(version: str, source: str, urn: str | None) -> str | None:
+    """Return an error message if the CRDs of `source` alone are too old for Cilium, else None."""
+    if source == _OFFICIAL:
+        return None
+    return _outdated_reason(GatewayApiProps(version=version, manifest=source, urn=urn))
 
 
 def _download(address: str, checksum: str, urn: str | None) -> bytes:
@@ -259,22 +268,24 @@ class _DeniedError(OxideError):
 
 
 def _outdated_reason(props: GatewayApiProps) -> str | None:
-    """Name the CRDs with which Cilium could not work after the update."""
-    kept, applied = [], []
-    with suppress(OxideError):
-        api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
-        for definition in definitions(props.version, props.manifest, props.urn):
-            name = definition["metadata"]["name"]
-            kind = name.partition(".")[0]
-            if kind not in _NEEDED_AS_V1.get(props.version, ()):
-                continue
-            installed = api.call("GET", f"{DEFINITIONS}/{name}")
-            if installed and _serves_v1(installed):
-                continue
-            if not _serves_v1(definition):
-                applied.append(kind)
-            elif installed and _kept_reason(_annotations(installed), _annotations(definition)):
-                kept.append(kind)
+    """Name the CRDs with which Cilium could not work after the update. Warn of omitted ones."""
+    try:
+        lacking = _crds_without_v1(props)
+        provided = {
+            definition["metadata"]["name"].partition(".")[0]: definition
+            for definition in definitions(props.version, props.manifest, props.urn)
+        }
+    except OxideError:
+        return None
+    kept, applied, omitted = [], [], []
+    for kind, installed in lacking.items():
+        if kind not in provided:
+            omitted.append(kind)
+        elif not _serves_v1(provided[kind]):
+            applied.append(kind)
+        elif installed and _kept_reason(_annotations(installed), _annotations(provided[kind])):
+            kept.append(kind)
+    _warn_of_omitted(props, omitted)
     harm = "lack the version v1, without which Cilium serves no Gateway"
     if applied:
         return (
@@ -291,6 +302,29 @@ def _outdated_reason(props: GatewayApiProps) -> str | None:
             f"`kubectl apply --server-side --force-conflicts {files}`, and then `pulumi up`"
         )
     return None
+
+
+def _warn_of_omitted(props: GatewayApiProps, omitted: Sequence[str]) -> None:
+    """Only warn, because the same program may install the CRDs."""
+    if omitted:
+        log_warning(
+            props.urn,
+            f"cilium.gatewayApiManifest: {_shown(props.manifest)} lacks the CRDs "
+            f"{', '.join(omitted)}, without which Cilium serves no Gateway. Add those of Gateway "
+            f"API {props.version}, unless you install them in another way",
+        )
+
+
+def _crds_without_v1(props: GatewayApiProps) -> dict[str, dict[str, Any] | None]:
+    """Return each needed kind that the cluster does not serve as v1, with its CRD if it has one."""
+    kinds = _NEEDED_AS_V1.get(props.version, ())
+    if not props.kubeconfig:
+        return dict.fromkeys(kinds)
+    api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
+    installed = {
+        kind: api.call("GET", f"{DEFINITIONS}/{kind}.gateway.networking.k8s.io") for kind in kinds
+    }
+    return {kind: crd for kind, crd in installed.items() if not (crd and _serves_v1(crd))}
 
 
 def _serves_v1(definition: Mapping[str, Any]) -> bool:

@@ -47,8 +47,8 @@ from .props import IdentityProps
 from .refusals import (
     address_conflicts,
     change_refusal,
+    gateway_api_refusal,
     lower_generation,
-    missing_download,
     undeclared_pools,
 )
 from .taken_names import other_stack_warning, taken_refusal
@@ -167,7 +167,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if olds is None:
             reasons.append(taken_refusal(news.run, news.cluster_name))
         reasons.append(detection_refusal(olds, news))
-        reasons += [*address_conflicts(olds, news), missing_download(olds, news)]
+        reasons += [*address_conflicts(olds, news), gateway_api_refusal(olds, news)]
         return list(filter(None, reasons))
 
     def diff(self, olds: IdentityProps, news: IdentityProps) -> bool:

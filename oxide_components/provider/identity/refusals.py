@@ -6,7 +6,7 @@ from dataclasses import fields
 from oxide_components.common.facts.versions import gateway_api_of
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_known
-from oxide_components.provider.addons.gateway_api import unavailable_reason
+from oxide_components.provider.addons.gateway_api import new_cluster_reason, unavailable_reason
 from oxide_components.provider.hetzner.conflicts import conflicts
 from oxide_components.provider.nodes.resources.roster_refusals import undeclared_refusal
 from oxide_components.settings.helm_switches import POD_ROUTES
@@ -23,8 +23,8 @@ def address_conflicts(olds: IdentityProps | None, news: IdentityProps) -> list[s
     return conflicts(news.run, news.cluster_name, new, news.network_id, names=before is not None)
 
 
-def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | None:
-    """Return an error if the Gateway API CRDs that this run needs cannot be loaded."""
+def gateway_api_refusal(olds: IdentityProps | None, news: IdentityProps) -> str | None:
+    """Return an error if the Gateway API CRDs that this run needs cannot be loaded or used."""
     if not news.gateway_api:
         return None
     version = gateway_api_of(news.cilium_version)
@@ -33,7 +33,12 @@ def missing_download(olds: IdentityProps | None, news: IdentityProps) -> str | N
     has_source = olds and olds.gateway_api in (None, news.gateway_api)
     if olds and has_source and gateway_api_of(olds.cilium_version) == version:
         return None
-    return unavailable_reason(version, news.gateway_api, news.urn)
+    if reason := unavailable_reason(version, news.gateway_api, news.urn):
+        return reason
+    # A cluster with imported secrets can already have newer CRDs.
+    if olds or news.secrets_file:
+        return None
+    return new_cluster_reason(version, news.gateway_api, news.urn)
 
 
 def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:

@@ -8,6 +8,7 @@ import yaml
 from tests.lab.helpers.stacks import Stack
 
 _GATEWAY_KINDS = {
+    "BackendTLSPolicy": "backendtlspolicies",
     "GatewayClass": "gatewayclasses",
     "Gateway": "gateways",
     "GRPCRoute": "grpcroutes",

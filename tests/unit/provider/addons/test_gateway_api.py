@@ -17,9 +17,11 @@ from oxide_components.errors import ConfigError, OxideError
 from oxide_components.provider.addons import gateway_api
 from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, definitions
 from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
+from oxide_components.provider.identity import cluster_identity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import kubeconfig
 from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.identities import NEW_CLUSTER, provider
 from tests.support.serving import serving_files
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
@@ -61,7 +63,10 @@ def test_crds_are_read_from_a_local_manifest_without_a_checksum(tmp_path: Path) 
     assert crd["metadata"]["name"] == "gateways.example.com"
 
 
-@pytest.mark.parametrize("text", ["- just\n- a list\n", "kind: ConfigMap\n", "a: [", ""])
+@pytest.mark.parametrize(
+    "text",
+    ["- just\n- a list\n", "kind: ConfigMap\n", "a: [", "", "kind: CustomResourceDefinition\n"],
+)
 def test_a_file_without_definitions_is_rejected(tmp_path: Path, text: str) -> None:
     file = tmp_path / "crds.yaml"
     file.write_text(text)
@@ -244,6 +249,10 @@ def test_the_preview_applies_crds_only_as_a_dry_run(
     assert [query.get("dryRun") for query in queries] == [["All"]]
 
 
+def _kind_in(path):
+    return Path(path).name.partition(".")[0]
+
+
 def _crd(kind, version, channel, served):
     annotations = {VERSION: version, CHANNEL: channel}
     metadata = {"name": f"{kind}.gateway.networking.k8s.io", "annotations": annotations}
@@ -285,7 +294,7 @@ def test_the_advice_updates_only_the_crd_that_lacks_v1(tmp_path, monkeypatch):
         "gateways": _crd("gateways", "v1.4.1", "standard", "v1"),
     }
     monkeypatch.setattr(
-        KubernetesApi, "call", lambda _api, _method, path: installed[Path(path).name.split(".")[0]]
+        KubernetesApi, "call", lambda _api, _method, path: installed.get(_kind_in(path))
     )
     file = tmp_path / "crds.yaml"
     wanted = (_crd(kind, "v1.6.1", "standard", "v1") for kind in installed)
@@ -320,3 +329,43 @@ def test_an_old_manifest_is_refused_only_if_cilium_would_lack_a_crd(
     assert [text.partition(":")[0] for text in refusals] == [
         "cilium.gatewayApiManifest"
     ] * is_refused
+
+
+@pytest.mark.parametrize(("served", "count"), [(None, 1), ("v1alpha2", 1), ("v1", 0)])
+def test_a_needed_crd_that_the_manifest_omits_gets_a_warning(tmp_path, monkeypatch, served, count):
+    """The program can install that CRD itself."""
+    warnings = []
+    monkeypatch.setattr(gateway_api, "log_warning", lambda _urn, text: warnings.append(text))
+
+    def installed(_api, _method, path, *_):
+        version = served if _kind_in(path) == "tlsroutes" else "v1"
+        return version and _crd(_kind_in(path), "v1.4.1", "standard", version)
+
+    monkeypatch.setattr(KubernetesApi, "call", installed)
+    file = tmp_path / "crds.yaml"
+    file.write_text(json.dumps(_crd("gateways", "v1.6.1", "standard", "v1")))
+    news = {"version": "v1.6.1", "manifest": str(file), "kubeconfig": kubeconfig(300)}
+
+    assert _refusals({}, news) == []
+    assert [" CRDs tlsroutes," in warning for warning in warnings] == [True] * count
+
+
+@pytest.mark.parametrize(
+    ("inputs", "is_refused"),
+    [
+        ({"cilium_version": "1.20.6"}, True),
+        ({"cilium_version": "1.19.6", "kubernetes_version": "1.35.4"}, False),
+        # The snapshot of that cluster can have newer CRDs.
+        ({"cilium_version": "1.20.6", "secrets_file": "secrets.yaml"}, False),
+    ],
+)
+def test_an_old_manifest_is_refused_before_a_new_cluster_has_servers(
+    tmp_path, monkeypatch, inputs, is_refused
+):
+    monkeypatch.setattr(cluster_identity, "client_problem", lambda _talos_version: None)
+    file = tmp_path / "crds.yaml"
+    file.write_text(json.dumps(_crd("referencegrants", "v1.4.1", "standard", "v1beta1")))
+
+    failures = provider.check({}, {**NEW_CLUSTER, **inputs, "gateway_api": str(file)}).failures
+
+    assert ["CRDs referencegrants in" in entry.reason for entry in failures] == [True] * is_refused
