@@ -116,12 +116,23 @@ def test_a_refresh_applies_the_value_that_a_manual_upgrade_has_dropped(stack):
     with temporary_settings(stack, {"cilium.values.operator.image": "oops"}):
         failed_up(stack)
 
+    assert "can restart its pods" in stack.ok("up", "--yes", "--skip-preview", "--refresh").text
+
+    assert agent_config(stack)["debug"] == "true"
+    assert stack.reported_releases() == []
+
+
+def test_the_preview_after_a_separate_refresh_announces_the_revert(stack):
+    chart = str(CHARTS / "cilium")
+    older = str(stack.project / "older.json")
+    stack.helm("upgrade", "-n", "kube-system", "cilium", chart, "-f", older, "--wait")
     assert "can restart its pods" in stack.ok("preview", "--refresh").text
     stack.ok("refresh", "--yes", "--skip-preview")
+
     _, _, diagnostics = stack.ok("preview").text.rpartition("Diagnostics:")
-    assert diagnostics.count("can restart its pods") == 1
     stack.up()
 
+    assert diagnostics.count("can restart its pods") == 1
     assert stack.up().changes == {}
     assert agent_config(stack)["debug"] == "true"
     assert stack.reported_releases() == []
