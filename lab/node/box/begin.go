@@ -34,6 +34,10 @@ func begin([]string) error {
 		return err
 	}
 
+	if err := startUptime(); err != nil {
+		return fmt.Errorf("time namespace: %w", err)
+	}
+
 	if err := unix.Sethostname([]byte(how.Hostname)); err != nil {
 		return err
 	}
@@ -60,6 +64,20 @@ func begin([]string) error {
 	}
 
 	return syscall.Exec("/sbin/init", []string{"/sbin/init"}, how.Env)
+}
+
+// startUptime makes the uptime of the next program start at zero, as after a server's boot.
+func startUptime() error {
+	var uptime unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &uptime); err != nil {
+		return err
+	}
+
+	if err := unix.Unshare(unix.CLONE_NEWTIME); err != nil {
+		return err
+	}
+
+	return os.WriteFile("/proc/self/timens_offsets", fmt.Appendf(nil, "boottime %d 0", -uptime.Sec), 0)
 }
 
 func mountAll(s start.Container, root string) error {
