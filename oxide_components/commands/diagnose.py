@@ -11,7 +11,6 @@ from .findings.blocked_addresses import with_blocked_addresses
 from .findings.cluster import findings, verdict
 from .findings.finding import Finding, Severity
 from .findings.mismatches.check import Mismatches, check_mismatches
-from .findings.mismatches.unbound import PAGE as VOLUMES_PAGE
 from .findings.production import PAGE, Gap, production_gaps, state_backend
 from .output.streams import print_json
 from .report_blocks import Line, Styled, Tone
@@ -19,6 +18,7 @@ from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli
 from .survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from .terminal import print_report, spans
+from .volumes.unbound import PAGE as VOLUMES_PAGE
 
 _TONES: Final = {
     Severity.PROBLEM: Tone.HARM,

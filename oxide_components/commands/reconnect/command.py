@@ -8,14 +8,14 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.diagnose import findings_with_fixes, unattributed_lines
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
-from oxide_components.commands.findings.mismatches.comparison import Comparison, can_compare
-from oxide_components.commands.findings.mismatches.unbound import unbound_volumes
 from oxide_components.commands.question import confirms
 from oxide_components.commands.report_blocks import Line
 from oxide_components.commands.state.recorded_cluster import recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.commands.terminal import print_report
+from oxide_components.commands.volumes.comparison import Comparison, can_compare
+from oxide_components.commands.volumes.unbound import unbound_volumes
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.cluster_access import ClusterAccess

@@ -2,17 +2,17 @@
 
 from typing import Final
 
-from oxide_components.commands.findings.mismatches.claims import binding_obstacle, needs_choice
-from oxide_components.commands.findings.mismatches.comparison import Comparison
-from oxide_components.commands.findings.mismatches.unbound import (
+from oxide_components.commands.question import answer_to
+from oxide_components.commands.report_blocks import Line
+from oxide_components.commands.terminal import print_report
+from oxide_components.commands.volumes.bindings import binding_obstacle, needs_choice
+from oxide_components.commands.volumes.comparison import Comparison
+from oxide_components.commands.volumes.unbound import (
     UnboundVolume,
     saved_claim,
     unbound_volume,
     unbound_volumes,
 )
-from oxide_components.commands.question import answer_to
-from oxide_components.commands.report_blocks import Line
-from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import OxideError
 

@@ -8,19 +8,16 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.services import node_of
-from oxide_components.commands.findings.mismatches.attachments import (
-    misplacement_of,
-    mount_reason,
-    other_user,
-)
-from oxide_components.commands.findings.mismatches.claims import binding_obstacle
-from oxide_components.commands.findings.mismatches.comparison import Comparison, claim_of
-from oxide_components.commands.findings.mismatches.unbound import (
+from oxide_components.commands.survey.inventory import Manifest
+from oxide_components.commands.volumes.attachments import misplacement_of
+from oxide_components.commands.volumes.bindings import binding_obstacle
+from oxide_components.commands.volumes.comparison import Comparison, claim_of
+from oxide_components.commands.volumes.mounts import mount_reason, other_user
+from oxide_components.commands.volumes.unbound import (
     UnboundVolume,
     saved_claim,
     unbound_volume,
 )
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import value_at
 
 from . import manifests

@@ -14,9 +14,9 @@ from oxide_components.clients.kubernetes.api import (
     ApiUnavailableError,
     KubernetesApi,
 )
-from oxide_components.commands.findings.mismatches.comparison import Comparison
-from oxide_components.commands.findings.mismatches.unbound import EXCHANGE
 from oxide_components.commands.survey.inventory import PVS
+from oxide_components.commands.volumes.comparison import Comparison
+from oxide_components.commands.volumes.unbound import EXCHANGE
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,

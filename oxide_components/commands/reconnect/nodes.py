@@ -15,7 +15,7 @@ from oxide_components.clients.kubernetes.stale_nodes import (
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.findings.mismatches.comparison import Comparison
+from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,

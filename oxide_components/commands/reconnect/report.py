@@ -5,12 +5,12 @@ from collections.abc import Iterator, Mapping
 from hcloud.volumes import BoundVolume
 
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.findings.mismatches.attachments import PAGE, misplacement_of
 from oxide_components.commands.findings.mismatches.check import Mismatches
-from oxide_components.commands.findings.mismatches.claims import has_generated_name
-from oxide_components.commands.findings.mismatches.comparison import Comparison, claim_of
-from oxide_components.commands.findings.mismatches.unbound import saved_claim, unbound_volumes
 from oxide_components.commands.report_blocks import Block, Line, Table
+from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
+from oxide_components.commands.volumes.bindings import has_generated_name
+from oxide_components.commands.volumes.comparison import Comparison, claim_of
+from oxide_components.commands.volumes.unbound import saved_claim, unbound_volumes
 from oxide_components.errors import listed
 
 from .decision import Binding, next_action

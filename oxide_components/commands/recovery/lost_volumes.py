@@ -6,10 +6,10 @@ from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.findings.mismatches.check import has_lost_volumes
-from oxide_components.commands.findings.mismatches.comparison import Comparison, can_compare
 from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.commands.volumes.comparison import Comparison, can_compare
 from oxide_components.errors import OxideError
 
 

@@ -7,13 +7,13 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.survey.deadlines import TimedApi
+from oxide_components.commands.volumes.comparison import Comparison, can_compare
+from oxide_components.commands.volumes.unbound import unattributed_volumes, unbound_volumes
 from oxide_components.errors import OxideError
 
 from .attachments import attachment_findings
 from .balancers import balancer_findings
 from .claims import claim_findings
-from .comparison import Comparison, can_compare
-from .unbound import unattributed_volumes, unbound_volumes
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -3,15 +3,22 @@
 import shlex
 from collections.abc import Collection, Iterator
 
-from oxide_components.clients.kubernetes.drain import has_controller
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.commands.survey.inventory import KubernetesInventory
+from oxide_components.commands.volumes.bindings import (
+    binding_obstacle,
+    has_generated_name,
+    needs_choice,
+)
+from oxide_components.commands.volumes.comparison import Comparison, claim_of
+from oxide_components.commands.volumes.unbound import (
+    PAGE,
+    UnboundVolume,
+    saved_claim,
+    unbound_volumes,
+)
 from oxide_components.common.formats.paths import value_at
-from oxide_components.errors import listed
-
-from .comparison import Comparison, claim_of
-from .unbound import PAGE, UnboundVolume, saved_claim, unbound_volumes
 
 
 def claim_findings(comparison: Comparison) -> Iterator[Finding]:
@@ -21,47 +28,6 @@ def claim_findings(comparison: Comparison) -> Iterator[Finding]:
         step = f"{_next_step(unbound)} ({PAGE})"
         yield Finding(f"volume {unbound.id}", unbound.description, step, Severity.WARNING)
     yield from _deleted_volumes(comparison, {unbound.claim for unbound in volumes})
-
-
-def binding_obstacle(unbound: UnboundVolume) -> str | None:
-    """Return what the user has to do before `oxide reconnect` can bind the volume."""
-    kubernetes = unbound.comparison.kubernetes
-    command = f"`oxide reconnect {unbound.id}`"
-    if unbound.claim is None:
-        return (
-            "its label may have only the end of the PVC's name, and no PVC or StatefulSet shows "
-            f"the whole name. Deploy the application, then run {command}"
-        )
-    if any(rival.is_reserved for rival in unbound.rivals()):
-        return (
-            "another volume is reserved for that PVC. To use this one instead, wait until the PVC "
-            f"exists, then run {command}"
-        )
-    classes = kubernetes.storage_classes
-    if not classes or unbound.storage_class not in (None, *classes):
-        return f"create its StorageClass, then run {command}"
-    if unbound.requested_size > unbound.volume.size:
-        resize = f"hcloud volume resize {unbound.id} --size {unbound.requested_size}"
-        return f"the PVC requests more than its size. Run `{resize}`, then {command}"
-    if unbound.has_other_mode:
-        deletion = f"kubectl delete pv {unbound.pv_name}"
-        return f"its PV has another volumeMode than the PVC. Run `{deletion}`, which keeps the volume, then {command}"
-    pods = kubernetes.consumers[unbound.claim] if unbound.other_pv else []
-    if lone_pods := [qualified_name(pod) for pod in pods if not has_controller(pod)]:
-        return (
-            f"no controller would recreate pod {listed(lone_pods)}. Delete it, then run {command}"
-        )
-    return None
-
-
-def needs_choice(unbound: UnboundVolume) -> bool:
-    """Return whether only the user can know that the PVC should get this volume."""
-    return bool(unbound.other_pv or unbound.is_released or unbound.rivals())
-
-
-def has_generated_name(unbound: UnboundVolume) -> bool:
-    annotations = value_at(unbound.recorded_claim, "metadata.annotations") or {}
-    return "pulumi.com/autonamed" in annotations
 
 
 def _next_step(unbound: UnboundVolume) -> str:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from oxide_components.commands.findings.mismatches.unbound import EXCHANGE
+from oxide_components.commands.volumes.unbound import EXCHANGE
 from oxide_components.common.facts.naming import LABEL_RESTORE
 from tests.support.shop import CLAIMS, DRIVER, FIRST, PVS, SECOND, SHOP
 

@@ -9,7 +9,7 @@ from hcloud.server_types import ServerType
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
-from oxide_components.commands.findings.mismatches.unbound import EXCHANGE
+from oxide_components.commands.volumes.unbound import EXCHANGE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from tests.support.hetzner_steps import talos

@@ -1,0 +1,1 @@
+"""Relates the volumes at Hetzner to the PVs and PVCs, for `diagnose` and `reconnect`."""
