@@ -14,6 +14,7 @@ from oxide_components.clients.kubernetes.api import (
     ApiUnavailableError,
     KubernetesApi,
 )
+from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.survey.inventory import PVS
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.commands.volumes.unbound import EXCHANGE
@@ -48,23 +49,30 @@ class Executor:
 
     def run(self) -> dict[str, str]:
         """Act until progress ends. Return why each volume still needs an action, by its ID."""
-        count = -1
         with suppress(WaitTimeoutError):
-            while count < len(self._done):
-                count = len(self._done)
-                wait_until(
-                    "the volumes",
-                    None,
-                    TIMEOUT,
-                    self._round,
-                    _LONGEST_PAUSE,
-                    silence=(ApiUnavailableError,),
-                )
+            while self._await_progress():
+                pass
         return self._unfinished
 
-    def _round(self) -> str | None:
-        """Take one step for each volume. Return why to wait, unless there was progress."""
-        count = len(self._done)
+    def _await_progress(self) -> bool:
+        """Repeat rounds until one makes progress. Return False if nothing is left to do."""
+        has_progressed = False
+
+        def reason_to_wait() -> str | None:
+            nonlocal has_progressed
+            has_progressed = self._round()
+            if has_progressed:
+                return None
+            reasons = [f"volume {id_} ({reason})" for id_, reason in self._unfinished.items()]
+            return listed(reasons, 3) or None
+
+        silence = (ApiUnavailableError,)
+        wait_until("the volumes", None, TIMEOUT, reason_to_wait, _LONGEST_PAUSE, silence=silence)
+        return has_progressed
+
+    def _round(self) -> bool:
+        """Take one step for each volume. Return whether that was progress."""
+        done_before = len(self._done)
         comparison = self._comparison = self._comparison.current(self._api)
         self._unfinished = {}
         for volume in list(comparison.hetzner.volumes.values()):
@@ -74,8 +82,7 @@ class Executor:
             if action:
                 reason = action.target if action.do == Do.WAIT else f"{action.do} {action.target}"
                 self._unfinished[str(volume.id)] = reason
-        reasons = [f"volume {id_} ({reason})" for id_, reason in self._unfinished.items()]
-        return listed(reasons, 3) if reasons and count == len(self._done) else None
+        return len(self._done) > done_before
 
     def _attempt(self, volume_id: str) -> Action | None:
         """A failure delays only this volume, and the next round decides again."""
@@ -131,12 +138,12 @@ class Executor:
 
     def _end_exchange(self, action: Action) -> None:
         """Return the PVC's fields to their managers, whose next change would otherwise conflict."""
-        path = _path(_CLAIMS, "{namespace}/{name}".format_map((action.body or {})["metadata"]))
+        path = _path(_CLAIMS, qualified_name(action.body or {}))
         self._api.call("PATCH", path, action.body, MERGE_PATCH)
         patch = {"metadata": {"annotations": {EXCHANGE: None}}}
         self._api.call("PATCH", f"{PVS}/{action.target}", patch, MERGE_PATCH)
 
 
-def _path(resource: str, qualified_name: str) -> str:
-    namespace, _, name = qualified_name.partition("/")
+def _path(resource: str, target: str) -> str:
+    namespace, _, name = target.partition("/")
     return f"/api/v1/namespaces/{namespace}/{resource}/{name}"

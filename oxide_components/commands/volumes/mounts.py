@@ -19,7 +19,7 @@ def other_user(comparison: Comparison, volume: BoundVolume) -> str | None:
     """Name a user of the volume whose mount Kubernetes cannot report."""
     server = comparison.server_of(volume)
     if server and comparison.is_used_elsewhere(volume):
-        return f"server {server.id} is outside this cluster, and"
+        return f"server {server.id} outside this cluster"
     return f"Talos on {server.name}" if server and comparison.is_data_disk(volume) else None
 
 

@@ -53,11 +53,7 @@ def claim_spec(comparison: Comparison, volume: BoundVolume, claim: str) -> Manif
     is_later = created and datetime.fromisoformat(created) >= volume.created
     stem = _ORDINAL.sub("", claim)
     templates = [template for name, template in _templates(comparison) if name == stem]
-    siblings = [
-        entry
-        for name, entry in claims.items()
-        if stem != name != claim and _ORDINAL.sub("", name) == stem
-    ]
+    siblings = [entry for name, entry in claims.items() if _is_sibling(name, claim)]
     sources = [
         comparison.state.claims.get(claim_uid(volume)),
         claims[claim] if is_later else None,
@@ -65,6 +61,13 @@ def claim_spec(comparison: Comparison, volume: BoundVolume, claim: str) -> Manif
     ]
     specs = [source.get("spec") or {} for source in sources if source]
     return next((spec for spec in specs if spec.get("storageClassName")), specs[0] if specs else {})
+
+
+def _is_sibling(name: str, claim: str) -> bool:
+    """Return whether two PVCs' names differ only in their ordinals, as in a StatefulSet."""
+    if name == claim or not _ORDINAL.search(name):
+        return False
+    return _ORDINAL.sub("", name) == _ORDINAL.sub("", claim)
 
 
 def _templates(comparison: Comparison) -> Iterator[tuple[str, Manifest]]:

@@ -145,7 +145,9 @@ def unbound_volume(comparison: Comparison, volume: BoundVolume) -> UnboundVolume
     if not _is_own(comparison, volume):
         return None
     pvs = comparison.kubernetes.pvs.get(str(volume.id), [])
-    phases = ("Pending", "Available", *["Released"] * _may_be_wanted_again(comparison, volume))
+    phases = ["Pending", "Available"]
+    if _may_be_wanted_again(comparison, volume):
+        phases.append("Released")
     if not all(
         claim_of(pv) and (value_at(pv, "status.phase") or "Pending") in phases for pv in pvs
     ):

@@ -81,8 +81,12 @@ class ServicePods:
 
     def _evict_spare(self, pods: list[Pod]) -> bool:
         """Return whether a PDB holds a pod that could go."""
-        # The filter sees each eviction before it selects the next pod.
-        return False in [self._evict(pod) for pod in pods if self._is_spare(pod)]
+        is_held = False
+        for pod in pods:
+            # Each eviction changes which of the other pods are spare.
+            if self._is_spare(pod) and not self._evict(pod):
+                is_held = True
+        return is_held
 
     def _is_spare(self, pod: Pod) -> bool:
         if uid_of(pod) not in self._leaving or self._fits_no_peer(pod):
