@@ -14,7 +14,7 @@ from oxide_components.commands.state.recorded_cluster import recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.commands.terminal import print_report
-from oxide_components.commands.volumes.comparison import Comparison, can_compare
+from oxide_components.commands.volumes.comparison import Assumptions, Comparison, can_compare
 from oxide_components.commands.volumes.unbound import unbound_volumes
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
@@ -55,13 +55,13 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
             "volumes are the cluster's. Run this command in the stack of the whole cluster"
         )
     api = KubernetesApi(cluster.outputs["kubeconfig"], 3 * THOROUGH_TIMEOUT)
+    assumptions = Assumptions(wanted_volumes=request.volumes, is_restored=request.after_restore)
     try:
-        comparison = Comparison.of(cluster, api)
+        comparison = Comparison.of(cluster, api, assumptions)
     except OxideError as error:
         raise OxideError(
             f"{error}. Nothing was changed; `oxide diagnose` shows the cause"
         ) from None
-    comparison = replace(comparison, chosen=request.volumes, is_restored=request.after_restore)
     check_chosen(comparison)
     bindings = agreed_bindings(comparison, may_ask=not request.confirmed)
     plan = [*volume_plan(comparison, bindings)]

@@ -5,7 +5,7 @@ from typing import Final
 from oxide_components.commands.question import answer_to
 from oxide_components.commands.report_blocks import Line
 from oxide_components.commands.terminal import print_report
-from oxide_components.commands.volumes.bindings import binding_obstacle, needs_choice
+from oxide_components.commands.volumes.bindings import binding_obstacle, is_certain
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.commands.volumes.unbound import (
     UnboundVolume,
@@ -24,7 +24,7 @@ _HINT: Final = "A volume from after the restore lacks the earlier data. No volum
 def check_chosen(comparison: Comparison) -> None:
     """Reject a volume argument that the command could not carry out."""
     claims: dict[str, str] = {}
-    for volume_id in comparison.chosen:
+    for volume_id in comparison.assumptions.wanted_volumes:
         volume = comparison.hetzner.volumes.get(volume_id)
         if volume is None:
             raise OxideError(f"the project has no volume {volume_id}; see `hcloud volume list`")
@@ -45,7 +45,9 @@ def agreed_bindings(comparison: Comparison, *, may_ask: bool) -> dict[str, Bindi
     """Return the bindings by volume ID, at most one for each PVC."""
     bindings: dict[str, Binding] = {}
     candidates = filter(_can_be_bound, unbound_volumes(comparison))
-    for unbound in sorted(candidates, key=lambda entry: entry.id not in comparison.chosen):
+    for unbound in sorted(
+        candidates, key=lambda entry: entry.id not in comparison.assumptions.wanted_volumes
+    ):
         is_taken = any(binding.claim == unbound.claim for binding in bindings.values())
         if is_taken or not _is_wanted(unbound, may_ask=may_ask):
             continue
@@ -65,8 +67,7 @@ def _can_be_bound(unbound: UnboundVolume) -> bool:
 
 
 def _is_wanted(unbound: UnboundVolume, *, may_ask: bool) -> bool:
-    is_certain = unbound.is_needed and not needs_choice(unbound)
-    if is_certain or unbound.id in unbound.comparison.chosen:
+    if is_certain(unbound) or unbound.id in unbound.comparison.assumptions.wanted_volumes:
         return True
     if not may_ask:
         return False

@@ -39,9 +39,9 @@ def binding_obstacle(unbound: UnboundVolume) -> str | None:
     return None
 
 
-def needs_choice(unbound: UnboundVolume) -> bool:
-    """Return whether only the user can know that the PVC should get this volume."""
-    return bool(unbound.other_pv or unbound.is_released or unbound.rivals())
+def is_certain(unbound: UnboundVolume) -> bool:
+    """Return False if only the user can know that the PVC should get this volume."""
+    return unbound.is_needed and not (unbound.other_pv or unbound.is_released or unbound.rivals())
 
 
 def has_generated_name(unbound: UnboundVolume) -> bool:

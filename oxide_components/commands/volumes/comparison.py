@@ -23,25 +23,34 @@ from oxide_components.provider.teardown.cloud_cleanup import ClusterNetwork
 
 
 @dataclass(frozen=True, kw_only=True)
+class Assumptions:
+    """What no API shows, and only the user can state."""
+
+    wanted_volumes: Collection[str] = ()
+    """The IDs of the volumes that their PVCs should get."""
+    is_restored: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
 class Comparison:
     cluster: RecordedCluster
     network: ClusterNetwork
     state: StateInventory
     hetzner: HetznerInventory
     kubernetes: KubernetesInventory
-    chosen: Collection[str] = ()
-    """The IDs of the volumes that the user has named."""
-    is_restored: bool = False
-    """Whether the user has said that etcd was restored."""
+    assumptions: Assumptions
 
     @classmethod
-    def of(cls, cluster: RecordedCluster, api: KubernetesApi) -> Self:
+    def of(
+        cls, cluster: RecordedCluster, api: KubernetesApi, assumptions: Assumptions | None = None
+    ) -> Self:
         return cls(
             cluster=cluster,
             network=load(ClusterNetwork, cluster.inputs("CloudCleanup")[0]),
             state=StateInventory(cluster),
             hetzner=_hetzner_inventory(cluster),
             kubernetes=KubernetesInventory(api),
+            assumptions=assumptions or Assumptions(),
         )
 
     def current(self, api: KubernetesApi) -> Self:
@@ -63,7 +72,8 @@ class Comparison:
         """Whether etcd was restored since the last refresh."""
         gate = next(iter(self.cluster.results("ApiGate")), {})
         numbers = [gate.get("restores") or 0, *restore_numbers(self.hetzner.nodes.values())]
-        return self.is_restored or bool(max(numbers) > (gate.get("refreshed_restores") or 0))
+        is_recorded: bool = max(numbers) > (gate.get("refreshed_restores") or 0)
+        return is_recorded or self.assumptions.is_restored
 
     @property
     def command(self) -> str:

@@ -100,7 +100,11 @@ class UnboundVolume:
         """Whether anything shows that it was not kept without a PVC on purpose."""
         comparison = self.comparison
         was_in_use = bool(self.recorded_claim or self.pv) or comparison.is_on_a_node(self.volume)
-        return was_in_use or comparison.is_after_restore or self.id in comparison.chosen
+        return (
+            was_in_use
+            or comparison.is_after_restore
+            or self.id in comparison.assumptions.wanted_volumes
+        )
 
     @cached_property
     def spec(self) -> Manifest:
@@ -165,7 +169,11 @@ def unbound_volumes(comparison: Comparison) -> list[UnboundVolume]:
 
 def unattributed_volumes(comparison: Comparison) -> list[str]:
     """Return the detached volumes without a PV whose labels name no cluster."""
-    known = {*comparison.kubernetes.pvs, *comparison.state.volume_ids, *comparison.chosen}
+    known = {
+        *comparison.kubernetes.pvs,
+        *comparison.state.volume_ids,
+        *comparison.assumptions.wanted_volumes,
+    }
     return [
         volume_id
         for volume_id, volume in comparison.hetzner.volumes.items()
@@ -182,7 +190,7 @@ def saved_claim(pv: Manifest | None) -> Manifest | None:
 
 def _may_be_wanted_again(comparison: Comparison, volume: BoundVolume) -> bool:
     """A released PV was kept on purpose, but may have been bound again after the snapshot."""
-    if str(volume.id) in comparison.chosen:
+    if str(volume.id) in comparison.assumptions.wanted_volumes:
         return True
     kubernetes = comparison.kubernetes
     for pv in kubernetes.pvs.get(str(volume.id), ()) if comparison.is_after_restore else ():
@@ -211,7 +219,11 @@ def _is_own(comparison: Comparison, volume: BoundVolume) -> bool:
     if LABEL_CLUSTER not in volume.labels:
         # Only the driver that Oxide installs labels its volumes with the cluster.
         has_pv = volume_id in comparison.kubernetes.pvs
-        return has_pv or volume_id in comparison.chosen or comparison.is_on_a_node(volume)
+        return (
+            has_pv
+            or volume_id in comparison.assumptions.wanted_volumes
+            or comparison.is_on_a_node(volume)
+        )
     owner = {LABEL_CLUSTER: comparison.cluster.name, LABEL_NETWORK: comparison.network.network_id}
     return owner.items() <= volume.labels.items()
 

@@ -9,7 +9,7 @@ from oxide_components.commands.survey.inventory import KubernetesInventory
 from oxide_components.commands.volumes.bindings import (
     binding_obstacle,
     has_generated_name,
-    needs_choice,
+    is_certain,
 )
 from oxide_components.commands.volumes.comparison import Comparison, claim_of
 from oxide_components.commands.volumes.unbound import (
@@ -40,7 +40,7 @@ def _next_step(unbound: UnboundVolume) -> str:
         return step
     if obstacle := binding_obstacle(unbound):
         return obstacle
-    if unbound.is_needed and not needs_choice(unbound):
+    if is_certain(unbound):
         if unbound.storage_class is None:
             return f"run `oxide reconnect {unbound.id}`, which asks for its StorageClass"
         return f"run `{unbound.comparison.command}`"
