@@ -314,7 +314,7 @@ def _reconnect(add: _Add) -> None:
     reconnect.add_argument(
         "--after-restore",
         action="store_true",
-        help="first delete Nodes without a server, and restart Cilium and the workers' kubelets",
+        help="also delete Nodes without a server, and reboot the workers once",
     )
     reconnect.add_argument(
         "--yes", action="store_true", help="ask nothing, and exchange only the named volumes"

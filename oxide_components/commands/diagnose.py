@@ -69,7 +69,7 @@ def unattributed_lines(mismatches: Mismatches) -> Iterator[Line]:
     if mismatches.unattributed:
         yield Line(
             Styled("Not checked:", Tone.WARNING, bold=True),
-            f" the detached volumes {listed(mismatches.unattributed)}, whose labels name no cluster "
+            f" the detached volumes {listed(mismatches.unattributed)}, whose labels identify no cluster "
             f"({VOLUMES_PAGE}).",
             always_wrap=True,
         )

@@ -50,7 +50,7 @@ def new_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Callable[..
 
     def make(name: str, **settings: object) -> Stack:
         _claim_stack_name(name, tmp_path_factory)
-        # Reset the rate limit: twelve clusters in a row would exceed Hetzner's hourly requests.
+        # Reset the rate limit: a dozen clusters in a row would exceed Hetzner's hourly requests.
         api.reset_request_counts(lab)
         return make_stack(lab, tmp_path_factory.mktemp(f"project-{name}"), name, **settings)
 

@@ -82,7 +82,7 @@ NOT_RUN = {
     r"helm .* rollback ": "test_interruptions.py::test_helm_can_roll_back_to_the_previous_revision",
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
-    r"bin/oxide reconnect": "test_restore.py::test_the_documented_commands_after_a_restore_succeed_without_a_reboot",
+    r"bin/oxide reconnect": "test_restore.py::test_the_documented_commands_after_a_restore_reboot_the_worker_once",
     r"bin/oxide recover": "test_killed_engine.py::test_a_replacement_that_was_killed_is_finished",
 }
 """

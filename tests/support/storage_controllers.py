@@ -32,7 +32,8 @@ class StorageControllers:
         pods = self._store.named(f"{SHOP}/pods").values()
         used = {pod["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"] for pod in pods}
         for name, claim in self._store.named(CLAIMS).items():
-            if "deletionTimestamp" in claim["metadata"] and name not in used:
+            is_held = name in used or claim["metadata"].get("finalizers")
+            if "deletionTimestamp" in claim["metadata"] and not is_held:
                 del self._store.objects[f"{CLAIMS}/{name}"]
         for pv in self._store.named(PVS).values():
             if "claimRef" in pv["spec"]:

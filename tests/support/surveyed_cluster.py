@@ -1,8 +1,10 @@
 """A healthy cluster for the command `oxide`: Hetzner's emulator, stored objects and two scripts."""
 
 import json
-from datetime import date
+import time
+from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 import pytest
@@ -65,6 +67,8 @@ class SurveyedCluster:
         self._capsys = capsys
         self.cloud = client(root)
         self.kubernetes = StoredObjects(monkeypatch)
+        self._stored_read = self.kubernetes._read
+        monkeypatch.setattr(self.kubernetes, "_read", self._read_after_reports)
         self._image = talos(self.cloud)
         self.own_address: str | None = None
         """The IP address of this machine, if the firewall does not allow it."""
@@ -95,6 +99,7 @@ class SurveyedCluster:
         (folder / "pulumi").write_text(_PULUMI)
         (folder / "pulumi").chmod(0o755)
         (folder / "calls").touch()
+        (folder / "reboots").touch()
         self._write_talosctl()
         monkeypatch.setenv("PATH", str(folder), prepend=":")
         monkeypatch.setenv("HCLOUD_TOKEN", TOKEN)
@@ -135,9 +140,7 @@ class SurveyedCluster:
         addresses = {"privateAddress": address, "publicAddress": server.public_net.ipv4.ip}
         self.outputs["nodes"].append({"name": name, **membership, **addresses})
         self.talos[address] = {"name": name, "version": TALOS, "config": config}
-        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
-        status = {**ready, "nodeInfo": {"kubeletVersion": f"v{KUBERNETES}"}}
-        self.kubernetes.add("/api/v1/nodes", {"metadata": {"name": name}, "status": status})
+        self._register(name)
 
     def resource(self, kind: str, name: str) -> dict[str, Any]:
         return next(
@@ -155,6 +158,18 @@ class SurveyedCluster:
         self.kubernetes.unreachable |= {f"https://{host}:6443" for host in self.hosts}
         for machine in self.talos.values():
             machine[how] = True
+
+    def record_restore(self, ago: timedelta = timedelta(0)) -> int:
+        """Label a control plane as a restore does. Return the label's number."""
+        label = f"{datetime.now(UTC) - ago:%Y%m%d%H%M%S}"
+        server = self.cloud.servers.get_by_name("demo-cp-1")
+        server.update(labels={**server.labels, naming.LABEL_RESTORE: label})
+        return int(label)
+
+    def boot(self, *names: str, ago: timedelta = timedelta(0)) -> None:
+        """Otherwise a node has booted in 1970."""
+        for name in names:
+            (self._folder / f"{name}.boot").write_text(f"{int(time.time() - ago.total_seconds())}")
 
     def fault(self, **fields: Any) -> None:
         assert send_request("POST", f"{self._root}/_lab/faults", fields)[0] < 300
@@ -211,6 +226,46 @@ class SurveyedCluster:
     def talos_calls(self) -> list[str]:
         return (self._folder / "calls").read_text().splitlines()
 
+    @property
+    def reboots(self) -> list[str]:
+        """The node of each `talosctl reboot`."""
+        return (self._folder / "reboots").read_text().split()
+
+    def _read_after_reports(self, path: str, parameters: Any) -> dict[str, Any]:
+        """A kubelet that has started registers its Node, and reports the boot."""
+        for name in (machine["name"] for machine in self.talos.values()):
+            boot = self._folder / f"{name}.boot"
+            restart = self._folder / f"{name}.restart"
+            if self.machine(name).get("lacks_kubelet") or not (boot.exists() or restart.exists()):
+                continue
+            restart.unlink(missing_ok=True)
+            if name not in self.kubernetes.named("/api/v1/nodes"):
+                self._register(name)
+            info = self.node(name)["status"].setdefault("nodeInfo", {})
+            info["bootID"] = boot.read_text().strip() if boot.exists() else "0"
+        return self._stored_read(path, parameters)
+
+    def _register(self, name: str) -> None:
+        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+        status = {**ready, "nodeInfo": {"kubeletVersion": f"v{KUBERNETES}", "bootID": "0"}}
+        self.kubernetes.add("/api/v1/nodes", {"metadata": {"name": name}, "status": status})
+
+    def _boot_responses(self, machine: dict[str, Any]) -> dict[str, str]:
+        """The time of a boot is also its ID."""
+        name = machine["name"]
+        boot, restart, reboots = (
+            quote(str(self._folder / file))
+            for file in (f"{name}.boot", f"{name}.restart", "reboots")
+        )
+        booted_at = f"$(cat {boot} 2>/dev/null || echo 0)"
+        effect = ":" if machine.get("ignores_reboot") else f"date +%s > {boot}"
+        return {
+            "reboot": f"echo {name} >> {reboots}; {effect}",
+            "read /proc/uptime": f'echo "$(($(date +%s) - {booted_at})).00 0.00"',
+            "read /proc/sys/kernel/random/boot_id": f"echo {booted_at}",
+            "service kubelet restart": f": > {restart}",
+        }
+
     def _write_talosctl(self) -> None:
         responses = {}
         for address, machine in self.talos.items():
@@ -232,6 +287,7 @@ class SurveyedCluster:
         services = machine.get("services")
         log = output(*machine.get("controller_log", ()))
         return {
+            **self._boot_responses(machine),
             "etcd": failure("no such file") if "etcd" in failed else _etcd_status(address, machine),
             **{f"service {name}": _service("Failed", machine[name]) for name in failed},
             "service": output(*services) if services else _service("Running", "ok"),
@@ -245,7 +301,7 @@ class SurveyedCluster:
 
 
 def _etcd_status(address: str, machine: dict[str, Any]) -> str:
-    row = {"NODE": address, "MEMBER": f"{int(address[-2:]):016x}", "DB SIZE": "20 MB"}
+    row = {"NODE": address, "MEMBER": f"{int(address.rpartition('.')[2]):016x}", "DB SIZE": "20 MB"}
     row |= {"IN USE": "10 MB (50.00%)", "LEADER": "a1", "LEARNER": "false", "ERRORS": ""}
     row |= machine.get("status", {})
     return output(*("".join(f"{cell:20}" for cell in cells) for cells in (row, row.values())))

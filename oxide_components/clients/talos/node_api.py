@@ -6,6 +6,7 @@ to the node.
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from typing import Any
 
 from oxide_components.common.facts.nodes import Endpoint
@@ -21,6 +22,7 @@ _LONGEST_CAUSE = 500
 _BUSY = "another installation/upgrade is already in progress"
 _NEEDS_REBOOT = re.compile(r"can't be applied in immediate mode|requires a reboot")
 _TAG = re.compile(r"Tag:\s+(\S+)")
+_UPTIME = re.compile(r"(\d+\.\d+) ")
 _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
 _LIKE_A_VALUE = re.compile(r'"([^"]*)"|(?<![^\s"])([^\s"]*[\d/=@_][^\s"]*)')
@@ -196,6 +198,12 @@ class TalosNode:
         in the Node's status.
         """
         return self.ask("read", "/proc/sys/kernel/random/boot_id").strip()
+
+    def uptime(self) -> timedelta:
+        match = _UPTIME.match(self.ask("read", "/proc/uptime"))
+        if match is None:
+            raise TalosError(f"{self.name} did not return its uptime")
+        return timedelta(seconds=float(match[1]))
 
     def version(self) -> str:
         """Return the Talos version that the node runs, such as v1.13.9."""

@@ -1,10 +1,11 @@
 """Shows what `oxide reconnect` will do, asks, and reports what is left."""
 
 import sys
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.commands.diagnose import findings_with_fixes, unattributed_lines
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
@@ -23,8 +24,9 @@ from oxide_components.provider.cluster_access import ClusterAccess
 from .consent import agreed_bindings, check_chosen
 from .decision import Binding
 from .executor import Executor
-from .nodes import restart_nodes
-from .report import node_plan, remaining_findings, volume_plan
+from .nodes import await_nodes, delete_orphaned_nodes, register_nodes, unregistered_nodes
+from .reboots import Reboots, WorkersDownError, check_clock
+from .report import exchanged_claims, node_plan, released_lines, remaining_findings, volume_plan
 
 _CAUTION = (
     "Oxide looks again before each step, and also detaches volumes whose pods move meanwhile. It "
@@ -46,6 +48,15 @@ class Request:
         return " ".join(["oxide reconnect", *filter(flags.get, flags), *self.volumes])
 
 
+@dataclass(frozen=True)
+class _Result:
+    comparison: Comparison
+    failures: Sequence[Finding] = ()
+    """Those of nodes."""
+    unfinished: Mapping[str, str] = field(default_factory=dict)
+    """Why each volume still needs an action, by its ID."""
+
+
 def reconnect(pulumi: PulumiCli, request: Request) -> int:
     """Return the exit code, which is 1 if the user has more to do than a refresh."""
     cluster = recorded_cluster(pulumi)
@@ -63,50 +74,76 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
             f"{error}. Nothing was changed; `oxide diagnose` shows the cause"
         ) from None
     check_chosen(comparison)
+    if request.after_restore:
+        check_clock(comparison)
     bindings = agreed_bindings(comparison, may_ask=not request.confirmed)
     plan = [*volume_plan(comparison, bindings)]
     if request.after_restore:
-        plan += node_plan(comparison)
+        rebooted = comparison.without_outdated(comparison.outdated_workers)
+        plan = [*volume_plan(rebooted, bindings), *node_plan(comparison)]
     if not plan:
-        return _report(pulumi, comparison, [], {})
+        return _report(pulumi, _Result(comparison), replaced_claims=())
     print_report([*plan, Line(_CAUTION, indent=0, always_wrap=True)])
     if not (request.confirmed or confirms()):
         print("Nothing was changed.", file=sys.stderr)
         return 1
     try:
-        failures, unfinished = _carry_out(api, comparison, bindings, request)
-        return _report(pulumi, comparison.current(api), failures, unfinished)
+        result = _carry_out(api, comparison, bindings, request)
+        return _report(pulumi, result, replaced_claims=exchanged_claims(comparison, bindings))
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command}`") from None
 
 
 def _carry_out(
     api: KubernetesApi, comparison: Comparison, bindings: Mapping[str, Binding], request: Request
-) -> tuple[list[Finding], dict[str, str]]:
-    """Return the failures of nodes, and why each unfinished volume still needs an action."""
+) -> _Result:
     cluster = comparison.cluster
     access = ClusterAccess(
         cluster_name=cluster.name,
         control_planes=cluster.control_planes,
         talosconfig=cluster.outputs["talosconfig"],
     )
-    failures = []
+    failures: list[Finding] = []
     with on_terminal(), access.locked() as talosctl:
         if request.after_restore:
-            failures = restart_nodes(api, talosctl, comparison)
-        return failures, Executor(api, comparison, bindings).run()
+            failures, comparison = _renew_nodes(api, talosctl, comparison, bindings)
+        unfinished = Executor(api, comparison, bindings).run()
+    return _Result(Comparison.of(cluster, api, comparison.assumptions), failures, unfinished)
 
 
-def _report(
-    pulumi: PulumiCli, comparison: Comparison, failures: list[Finding], unfinished: dict[str, str]
-) -> int:
+def _renew_nodes(
+    api: KubernetesApi, talosctl: Talosctl, announced: Comparison, bindings: Mapping[str, Binding]
+) -> tuple[list[Finding], Comparison]:
+    """Return the failures, and the comparison without the workers that have booted."""
+    delete_orphaned_nodes(api, announced)
+    failures = list(register_nodes(api, talosctl, announced))
+    comparison = announced
+    if announced.restore and announced.outdated_workers:
+        # Reserve each volume as early as possible: a rebooted GitOps controller creates lost PVCs.
+        Executor(api, comparison, bindings).advance()
+        try:
+            for names in Reboots(api, talosctl, announced, announced.restore).run():
+                comparison = comparison.without_outdated(names)
+                Executor(api, comparison, bindings).advance()
+        except WorkersDownError as error:
+            return [*failures, *error.findings], comparison
+    restarted = {node.name for node in unregistered_nodes(announced)}
+    restarted -= {*announced.outdated_workers, *(finding.subject for finding in failures)}
+    return [*failures, *await_nodes(api, sorted(restarted))], comparison
+
+
+def _report(pulumi: PulumiCli, result: _Result, *, replaced_claims: Collection[str]) -> int:
+    comparison = result.comparison
+
     def advice(text: str) -> str:
         return comparison.cluster.advice(text, pulumi.cluster)
 
     mismatches = lasting_mismatches(comparison)
+    failed = {finding.subject for finding in result.failures}
+    others = remaining_findings(comparison, mismatches, result.unfinished)
+    remaining = [*result.failures, *(entry for entry in others if entry.subject not in failed)]
     findings = [
-        replace(finding.masked(), next_step=advice(finding.next_step))
-        for finding in (*failures, *remaining_findings(comparison, mismatches, unfinished))
+        replace(finding.masked(), next_step=advice(finding.next_step)) for finding in remaining
     ]
     summary = "Nothing is left to reconnect."
     if findings:
@@ -116,6 +153,11 @@ def _report(
     if comparison.is_after_restore and not findings:
         summary += " Run `pulumi up --refresh` next."
     print_report(
-        [*findings_with_fixes(findings), *unattributed_lines(mismatches), Line(advice(summary))]
+        [
+            *findings_with_fixes(findings),
+            *released_lines(comparison, replaced_claims),
+            *unattributed_lines(mismatches),
+            Line(advice(summary)),
+        ]
     )
     return int(bool(findings))

@@ -6,19 +6,20 @@ from enum import StrEnum
 
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.objects import not_ready_reason, qualified_name
 from oxide_components.clients.kubernetes.services import node_of
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.commands.volumes.attachments import misplacement_of
 from oxide_components.commands.volumes.bindings import binding_obstacle
 from oxide_components.commands.volumes.comparison import Comparison, claim_of
-from oxide_components.commands.volumes.mounts import mount_reason, other_user
+from oxide_components.commands.volumes.mounts import is_on_outdated_worker, mount_reason, other_user
 from oxide_components.commands.volumes.unbound import (
     UnboundVolume,
     saved_claim,
     unbound_volume,
 )
-from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.paths import list_at, value_at
+from oxide_components.errors import listed
 
 from . import manifests
 
@@ -62,8 +63,10 @@ def next_action(
             return _exchange_step(comparison, pv, saved)
     unbound = unbound_volume(comparison, volume)
     binding = bindings.get(str(volume.id))
+    if is_on_outdated_worker(comparison, volume):
+        return None
     if unbound and binding and _is_due(unbound, binding):
-        return _reservation(unbound, binding)
+        return None if _has_outdated_pods(unbound) else _reservation(unbound, binding)
     return _placement_step(comparison, volume)
 
 
@@ -74,6 +77,13 @@ def _is_due(unbound: UnboundVolume, binding: Binding) -> bool:
     if unbound.other_pv:
         return bool(value_at(unbound.live_claim, "metadata.uid") == binding.replaced_uid)
     return not unbound.awaits_claim
+
+
+def _has_outdated_pods(unbound: UnboundVolume) -> bool:
+    """Return whether an exchange would wait for pods whose kubelet does not see their deletion."""
+    comparison = unbound.comparison
+    pods = comparison.kubernetes.consumers[str(unbound.claim)] if unbound.other_pv else []
+    return any(node_of(pod) in comparison.outdated_workers for pod in pods)
 
 
 def _reservation(unbound: UnboundVolume, binding: Binding) -> Action:
@@ -110,7 +120,26 @@ def _removal_step(comparison: Comparison, claim: Manifest, saved: Manifest) -> A
     for pod in comparison.kubernetes.consumers[name]:
         if node_of(pod) and "deletionTimestamp" not in pod["metadata"]:
             return Action(Do.DELETE_POD, qualified_name(pod))
-    return Action(Do.WAIT, f"PVC {name} is terminating")
+    return Action(Do.WAIT, f"PVC {name} is terminating, and waits for {_holder(comparison, claim)}")
+
+
+def _holder(comparison: Comparison, claim: Manifest) -> str:
+    """Name what keeps a deleted PVC."""
+    if pods := list(filter(node_of, comparison.kubernetes.consumers[qualified_name(claim)])):
+        return _pod_holder(comparison, pods[0])
+    finalizers = list_at(claim, "metadata.finalizers")
+    return f"its finalizer {listed(finalizers)}" if finalizers else "Kubernetes"
+
+
+def _pod_holder(comparison: Comparison, pod: Manifest) -> str:
+    name = qualified_name(pod)
+    node = node_of(pod)
+    if node in comparison.outdated_workers:
+        return f"pod {name}, whose node {node} has not booted since the restore"
+    if not_ready_reason(comparison.kubernetes.nodes.get(node)):
+        return f"pod {name}, whose node {node} is not Ready"
+    finalizers = list_at(pod, "metadata.finalizers")
+    return f"the finalizer {listed(finalizers)} of pod {name}" if finalizers else f"pod {name}"
 
 
 def _placement_step(comparison: Comparison, volume: BoundVolume) -> Action | None:

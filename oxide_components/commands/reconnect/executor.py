@@ -54,6 +54,12 @@ class Executor:
                 pass
         return self._unfinished
 
+    def advance(self) -> None:
+        """Take the steps that need no wait."""
+        with suppress(ApiUnavailableError):
+            while self._round():
+                pass
+
     def _await_progress(self) -> bool:
         """Repeat rounds until one makes progress. Return False if nothing is left to do."""
         has_progressed = False

@@ -1,20 +1,24 @@
 """The plan that `oxide reconnect` shows before its question, and the report at its end."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from hcloud.volumes import BoundVolume
 
+from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
 from oxide_components.commands.report_blocks import Block, Line, Table
+from oxide_components.commands.survey.outdated_workers import Restore
 from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
 from oxide_components.commands.volumes.bindings import has_generated_name
 from oxide_components.commands.volumes.comparison import Comparison, claim_of
+from oxide_components.commands.volumes.unbound import PAGE as UNBOUND_PAGE
 from oxide_components.commands.volumes.unbound import saved_claim, unbound_volumes
-from oxide_components.errors import listed
+from oxide_components.common.formats.paths import value_at
 
 from .decision import Binding, next_action
-from .nodes import outdated_nodes
+from .nodes import orphaned_nodes, unregistered_nodes
+from .reboots import Rollout
 
 
 def volume_plan(comparison: Comparison, bindings: Mapping[str, Binding]) -> Iterator[Block]:
@@ -32,13 +36,37 @@ def volume_plan(comparison: Comparison, bindings: Mapping[str, Binding]) -> Iter
 
 
 def node_plan(comparison: Comparison) -> Iterator[Block]:
-    if names := outdated_nodes(comparison):
+    if names := orphaned_nodes(comparison):
         yield Line(
-            f"This deletes these Nodes and their pods, because their servers are gone: {listed(names, 100)}."
+            f"This deletes these Nodes and their pods, because their servers are gone: {_all(names)}."
         )
+    unregistered = [node.name for node in unregistered_nodes(comparison)]
+    if names := [name for name in unregistered if name not in comparison.outdated_workers]:
+        yield Line(f"This restarts the kubelets that have to register again: {_all(names)}.")
+    if comparison.restore and comparison.outdated_workers:
+        yield from _reboot_plan(comparison, comparison.restore)
+
+
+def _reboot_plan(comparison: Comparison, restore: Restore) -> Iterator[Line]:
+    workers = comparison.outdated_workers
+    reason = f"they have not booted since {restore}"
+    if not restore.is_recorded:
+        reason = "the time of the restore is not recorded, so all workers count as out of date"
+    count = Rollout.of(comparison.cluster).max_unavailable
     yield Line(
-        "This restarts Cilium and the workers' kubelets, which stop the pods that the snapshot lacks."
+        f"This reboots these workers, {count} at a time, because {reason}: {_all(list(workers))}. "
+        "They are not drained, so their pods are interrupted, regardless of PDBs."
     )
+    for worker in workers.values():
+        if worker.error:
+            yield Line(
+                f"{worker.name} does not answer, and the reboots wait for it. To continue without "
+                f"it, run `hcloud server poweroff {worker.server.id}`."
+            )
+
+
+def _all(names: Sequence[str]) -> str:
+    return ", ".join(names)
 
 
 def _row(comparison: Comparison, volume: BoundVolume, binding: Binding | None) -> tuple[str, ...]:
@@ -82,3 +110,25 @@ def remaining_findings(
         if volume and (misplacement := misplacement_of(comparison, volume)):
             explained.add(misplacement.subject)
     yield from (finding for finding in mismatches.findings if finding.subject not in explained)
+
+
+def exchanged_claims(comparison: Comparison, bindings: Mapping[str, Binding]) -> set[str]:
+    """Return the UIDs of the PVCs that new and unfinished exchanges replace."""
+    pvs = (pv for pvs in comparison.kubernetes.pvs.values() for pv in pvs)
+    unfinished = {saved["metadata"]["uid"] for pv in pvs if (saved := saved_claim(pv))}
+    return unfinished | {
+        binding.replaced_uid for binding in bindings.values() if binding.replaced_uid
+    }
+
+
+def released_lines(comparison: Comparison, replaced_claims: Collection[str]) -> Iterator[Line]:
+    kubernetes = comparison.kubernetes
+    existing = {claim["metadata"]["uid"] for claim in kubernetes.claims.values()}
+    for volume_id in comparison.hetzner.volumes:
+        for pv in kubernetes.pvs.get(volume_id, ()):
+            uid = value_at(pv, "spec.claimRef.uid")
+            if uid in replaced_claims and uid not in existing:
+                yield Line(
+                    f"PVC {claim_of(pv)} no longer uses volume {volume_id} (PV {qualified_name(pv)}). "
+                    f"The volume is billed until you delete it ({UNBOUND_PAGE})."
+                )

@@ -1,11 +1,11 @@
-"""Finds the clusters in which a refresh would give a lost PVC an empty volume."""
+"""Finds the clusters in which a refresh would replace a lost volume or load balancer."""
 
 from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.commands.findings.mismatches.check import has_lost_volumes
+from oxide_components.commands.findings.mismatches.check import has_lost_balancers, has_lost_volumes
 from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
@@ -22,7 +22,7 @@ def reconnect_commands(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> list
     for cluster in filter(can_compare, clusters):
         with suppress(OxideError):
             comparison = Comparison.of(cluster, KubernetesApi(cluster.outputs["kubeconfig"]))
-            if has_lost_volumes(comparison):
+            if has_lost_volumes(comparison) or has_lost_balancers(comparison):
                 selected = cluster.name if len(clusters) > 1 else None
                 commands.append(cluster.advice(f"`{comparison.command}`", selected))
     return commands

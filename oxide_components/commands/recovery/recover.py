@@ -138,8 +138,9 @@ def refresh_and_update(pulumi: PulumiCli, deployment: Mapping[str, Any], *, conf
     left_out = [] if is_reachable else ["--exclude", KUBERNETES_OBJECTS]
     if is_reachable and (commands := reconnect_commands(pulumi, deployment)):
         print(
-            "Kubernetes objects are not refreshed, because lost PVCs would get empty volumes. "
-            f"Afterwards, run {' and '.join(commands)}",
+            "Kubernetes objects are not refreshed, because lost PVCs would get empty volumes, or "
+            f"lost Services new IP addresses. Afterwards, run {' and '.join(commands)}, and do "
+            "what it lists",
             flush=True,
         )
         # The gate's refresh would record the restore as finished.

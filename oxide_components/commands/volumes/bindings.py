@@ -11,7 +11,7 @@ from .unbound import UnboundVolume
 def binding_obstacle(unbound: UnboundVolume) -> str | None:
     """Return what the user has to do before `oxide reconnect` can bind the volume."""
     kubernetes = unbound.comparison.kubernetes
-    command = f"`oxide reconnect {unbound.id}`"
+    command = f"`{unbound.command}`"
     if unbound.claim is None:
         return (
             "its label may have only the end of the PVC's name, and no PVC or StatefulSet shows "

@@ -1,6 +1,6 @@
 """The data that `oxide diagnose` and `oxide reconnect` compare."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import Self
@@ -16,9 +16,15 @@ from oxide_components.commands.survey.inventory import (
     Manifest,
     StateInventory,
 )
+from oxide_components.commands.survey.outdated_workers import (
+    Restore,
+    RunningNode,
+    is_refresh_due,
+    last_restore,
+    outdated_workers,
+)
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.provider.bootstrap.restore_label import restore_numbers
 from oxide_components.provider.teardown.cloud_cleanup import ClusterNetwork
 
 
@@ -39,28 +45,48 @@ class Comparison:
     hetzner: HetznerInventory
     kubernetes: KubernetesInventory
     assumptions: Assumptions
+    restore: Restore | None
+    outdated_workers: Mapping[str, RunningNode]
+    """The workers that ran, and had not booted since the restore, when Talos was asked."""
 
     @classmethod
     def of(
         cls, cluster: RecordedCluster, api: KubernetesApi, assumptions: Assumptions | None = None
     ) -> Self:
+        assumptions = assumptions or Assumptions()
+        hetzner = _hetzner_inventory(cluster)
+        restore = last_restore(cluster, hetzner.nodes, is_restored=assumptions.is_restored)
+        # Ask Talos first, so that Kubernetes' objects are the more recent.
+        outdated = outdated_workers(cluster, hetzner.nodes, restore)
         return cls(
             cluster=cluster,
             network=load(ClusterNetwork, cluster.inputs("CloudCleanup")[0]),
             state=StateInventory(cluster),
-            hetzner=_hetzner_inventory(cluster),
+            hetzner=hetzner,
             kubernetes=KubernetesInventory(api),
-            assumptions=assumptions or Assumptions(),
+            assumptions=assumptions,
+            restore=restore,
+            outdated_workers=outdated,
         )
 
     def current(self, api: KubernetesApi) -> Self:
         return self.with_current_hetzner().with_current_kubernetes(api)
 
     def with_current_hetzner(self) -> Self:
-        return replace(self, hetzner=_hetzner_inventory(self.cluster))
+        hetzner = _hetzner_inventory(self.cluster)
+        running = {name for name, server in hetzner.nodes.items() if server.status != "off"}
+        return replace(self, hetzner=hetzner).without_outdated(
+            self.outdated_workers.keys() - running
+        )
 
     def with_current_kubernetes(self, api: KubernetesApi) -> Self:
         return replace(self, kubernetes=KubernetesInventory(api))
+
+    def without_outdated(self, names: Collection[str]) -> Self:
+        remaining = {
+            name: worker for name, worker in self.outdated_workers.items() if name not in names
+        }
+        return replace(self, outdated_workers=remaining)
 
     @cached_property
     def node_names(self) -> dict[int, str]:
@@ -70,15 +96,13 @@ class Comparison:
     @cached_property
     def is_after_restore(self) -> bool:
         """Whether etcd was restored since the last refresh."""
-        gate = next(iter(self.cluster.results("ApiGate")), {})
-        numbers = [gate.get("restores") or 0, *restore_numbers(self.hetzner.nodes.values())]
-        is_recorded: bool = max(numbers) > (gate.get("refreshed_restores") or 0)
-        return is_recorded or self.assumptions.is_restored
+        return self.assumptions.is_restored or is_refresh_due(self.cluster, self.hetzner.nodes)
 
     @property
     def command(self) -> str:
         """The command that reconnects volumes."""
-        return "oxide reconnect --after-restore" if self.is_after_restore else "oxide reconnect"
+        needs_flag = self.is_after_restore or self.outdated_workers
+        return "oxide reconnect --after-restore" if needs_flag else "oxide reconnect"
 
     def server_of(self, volume: BoundVolume) -> BoundServer | None:
         server_id = volume.server.id if volume.server else None

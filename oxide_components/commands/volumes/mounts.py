@@ -23,6 +23,14 @@ def other_user(comparison: Comparison, volume: BoundVolume) -> str | None:
     return f"Talos on {server.name}" if server and comparison.is_data_disk(volume) else None
 
 
+def is_on_outdated_worker(comparison: Comparison, volume: BoundVolume) -> bool:
+    """Such a worker can run pods that the snapshot lacks, and does not report their mounts."""
+    server = comparison.server_of(volume)
+    if server is None or server.status == "off":
+        return False
+    return comparison.node_names.get(server.id) in comparison.outdated_workers
+
+
 def mount_reason(comparison: Comparison, volume: BoundVolume) -> str | None:
     """Return why the volume may be mounted, now or soon. A detach could then corrupt it."""
     server = comparison.server_of(volume)

@@ -35,6 +35,11 @@ class UnboundVolume:
     def id(self) -> str:
         return str(self.volume.id)
 
+    @property
+    def command(self) -> str:
+        """The command that gives it to its PVC."""
+        return f"{self.comparison.command} {self.id}"
+
     @cached_property
     def claim(self) -> str | None:
         """The `namespace/name` of the PVC whose data it has. None if that name is unknown."""
@@ -168,7 +173,7 @@ def unbound_volumes(comparison: Comparison) -> list[UnboundVolume]:
 
 
 def unattributed_volumes(comparison: Comparison) -> list[str]:
-    """Return the detached volumes without a PV whose labels name no cluster."""
+    """Return the detached volumes without a PV whose labels identify no cluster."""
     known = {
         *comparison.kubernetes.pvs,
         *comparison.state.volume_ids,
@@ -177,7 +182,7 @@ def unattributed_volumes(comparison: Comparison) -> list[str]:
     return [
         volume_id
         for volume_id, volume in comparison.hetzner.volumes.items()
-        if _is_of_driver(volume) and LABEL_CLUSTER not in volume.labels
+        if _is_of_driver(volume) and not _names_cluster(volume)
         if volume.server is None and volume_id not in known
     ]
 
@@ -208,6 +213,11 @@ def _is_of_driver(volume: BoundVolume) -> bool:
     return volume.labels.keys() >= _DRIVER_LABELS and not is_test_volume(volume)
 
 
+def _names_cluster(volume: BoundVolume) -> bool:
+    """Only Oxide's driver adds the network's ID. A user's own can also add a label `cluster`."""
+    return LABEL_CLUSTER in volume.labels and volume.labels.get(LABEL_NETWORK, "").isdigit()
+
+
 def _is_own(comparison: Comparison, volume: BoundVolume) -> bool:
     """Return whether the cluster's driver has created the volume, and it has no other use now."""
     volume_id = str(volume.id)
@@ -216,8 +226,7 @@ def _is_own(comparison: Comparison, volume: BoundVolume) -> bool:
         return False
     if comparison.is_used_elsewhere(volume) or comparison.is_data_disk(volume):
         return False
-    if LABEL_CLUSTER not in volume.labels:
-        # Only the driver that Oxide installs labels its volumes with the cluster.
+    if not _names_cluster(volume):
         has_pv = volume_id in comparison.kubernetes.pvs
         return (
             has_pv

@@ -33,7 +33,7 @@ class ApiGateProps(Properties):
     restores: int | None = None
     """Only 0.12.0 set it: the number of updates with `restore_from`."""
     refreshed_restores: int | None = None
-    """See `KnowsReleases`. It lags, because pods roll out only after the kubelets' restart."""
+    """See `KnowsReleases`. It lags, because pods roll out only after the workers' reboot."""
 
     @property
     def id(self) -> str:

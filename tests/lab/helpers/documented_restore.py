@@ -1,5 +1,6 @@
 """Extracts and runs the manual's commands for snapshots and restores."""
 
+import json
 import shlex
 
 from oxide_components.commands.manual import look_up
@@ -40,3 +41,12 @@ def take_snapshot(stack: Stack) -> None:
     """Save etcd to SNAPSHOT in the project."""
     ((*command, file),) = documented("Taking a snapshot", "backups")
     run_documented(stack, [*command, str(stack.project / file)])
+
+
+def age_snapshot(stack: Stack) -> None:
+    """Raise etcd's revision by more than a test can catch up with after the restore."""
+    config_map = {"apiVersion": "v1", "kind": "ConfigMap"}
+    items = [{**config_map, "metadata": {"name": f"later-{number}"}} for number in range(3000)]
+    file = stack.project / "later.json"
+    file.write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    stack.kubectl("create", "-f", str(file))

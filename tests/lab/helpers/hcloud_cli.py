@@ -19,6 +19,8 @@ def main(arguments):
             volume.update(labels={**volume.labels, key: value})
         case ["load-balancer", "delete", balancer_id]:
             cloud.load_balancers.get_by_id(int(balancer_id)).delete()
+        case ["server", "reset", server_id]:
+            cloud.servers.get_by_id(int(server_id)).reset().wait_until_finished()
         case _:
             sys.exit(f"unknown command: hcloud {' '.join(arguments)}")
 

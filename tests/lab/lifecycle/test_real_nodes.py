@@ -12,7 +12,12 @@ import pytest
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
-from tests.lab.helpers.documented_restore import restore_commands, run_documented, take_snapshot
+from tests.lab.helpers.documented_restore import (
+    age_snapshot,
+    restore_commands,
+    run_documented,
+    take_snapshot,
+)
 from tests.lab.helpers.inline_manifests import NAMESPACE_PATCH
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.pod_readiness import assert_ready_is_restored
@@ -20,6 +25,7 @@ from tests.lab.helpers.real_nodes import (
     APPLICATION,
     MOCK_PORT,
     ROUTER,
+    deployment,
     get,
     is_service_reachable,
     make_real_stack,
@@ -40,6 +46,7 @@ __all__ = ["real_lab"]
 pytestmark = needs_real_nodes
 
 PATCH = "talos.patches.controlPlanes[1]"
+ON_WORKER = {"kubernetes.io/hostname": "real-worker-1"}
 FAILURE = "Talos cannot apply"
 
 BAD_MANIFEST = {"cluster": {"inlineManifests": [{"name": "broken", "contents": "kind: ["}]}}
@@ -225,19 +232,66 @@ def test_a_node_that_lost_its_power_comes_back(stack: Stack) -> None:
     assert is_service_reachable(stack)
 
 
-def test_a_lost_control_plane_comes_back_with_the_objects_of_a_snapshot(stack: Stack) -> None:
+def _deploy_controllers(stack: Stack) -> None:
+    """Copies of CoreDNS show what their watches know. A single watch can recover by chance."""
+    system = ("-n", "kube-system")
+    spec = json.loads(stack.kubectl(*system, "get", "deployment", "coredns", "-o=json"))["spec"]
+    labels = {"app": "controller"}
+    pod = {**spec["template"]["spec"], "affinity": {}, "nodeSelector": ON_WORKER}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    controller = {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "controller", "namespace": "kube-system"},
+        "spec": {"replicas": 4, "selector": {"matchLabels": labels}, "template": template},
+    }
+    stack.apply(controller)
+    stack.kubectl(
+        "create", "deployment", "resolver", "--image=lab/busybox:1", "--", "sleep", "9999"
+    )
+    stack.kubectl(*system, "rollout", "status", "deployment/controller", "--timeout=9m")
+    stack.kubectl("rollout", "status", "deployment/resolver", "--timeout=9m")
+
+
+def _controllers_know(stack: Stack, service: str) -> bool:
+    cluster_ip = stack.kubectl("get", "service", service, "-o=jsonpath={.spec.clusterIP}")
+    running = ("-l=app=controller", "--field-selector=status.phase=Running")
+    ips = stack.kubectl(
+        "-n", "kube-system", "get", "pods", *running, "-o=jsonpath={..podIP}"
+    ).split()
+    lookup = ("exec", "deploy/resolver", "--", "nslookup", f"{service}.default.svc.cluster.local.")
+    return len(ips) == 4 and all(cluster_ip in stack.kubectl(*lookup, ip).split() for ip in ips)
+
+
+def _runs_newer_pod(stack: Stack) -> bool:
+    containers = stack.talosctl("-n", "10.0.1.1", "containers", "-k")
+    return bool(re.search("default/newer.*RUNNING", containers))
+
+
+def test_nothing_is_out_of_date_after_the_restore_of_an_old_snapshot(stack: Stack) -> None:
+    _deploy_controllers(stack)
     take_snapshot(stack)
-    stack.kubectl("create", "configmap", "lost")
+    age_snapshot(stack)
+    stack.apply(deployment("newer", "/bin/wait", nodeSelector=ON_WORKER))
+    stack.kubectl("rollout", "status", "deployment/newer", "--timeout=9m")
     stack.cloud.servers.get_by_name("real-cp-1").delete()
     for command in restore_commands("All control planes are lost"):
         run_documented(stack, command)
     reader = Reader(stack)
+    assert _runs_newer_pod(stack)
+    diagnosis = str(reader.findings())
     assert RECONNECTED in reader.reconnect()
     reader.refresh()
 
     assert stack.consistent_nodes() == ["real-cp-1", "real-worker-1"]
-    assert "lost" not in stack.kubectl("get", "configmaps", "-o", "name")
+    assert "later" not in stack.kubectl("get", "configmaps", "-o", "name")
     assert is_service_reachable(stack)
+    stack.kubectl("-n", "kube-system", "rollout", "status", "deployment/controller", "--timeout=9m")
+    stack.kubectl("create", "service", "clusterip", "latest", "--tcp=80")
+    eventually("the controllers know a new Service", lambda: _controllers_know(stack, "latest"), 60)
+    assert not _runs_newer_pod(stack)
+    assert "has not booted since the restore" in diagnosis
+    stack.kubectl("-n", "kube-system", "delete", "deployment", "controller")
 
 
 def test_a_value_that_crashes_the_agents_fails_the_update_until_it_is_reverted(

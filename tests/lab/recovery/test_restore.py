@@ -252,19 +252,25 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
     run_documented(stack, cleanup)
 
 
-def test_the_documented_commands_after_a_restore_succeed_without_a_reboot(stack: Stack) -> None:
+def test_the_documented_commands_after_a_restore_reboot_the_worker_once(stack: Stack) -> None:
     before = _fingerprint(stack)
     reader = Reader(stack)
     reader.remove_setting()
+    assert "has not booted since the restore" in str(reader.findings())
     assert RECONNECTED in reader.reconnect()
+    after = _fingerprint(stack)
+    assert _rebooted(after, before) == {WORKER}
     reader.refresh()
+    assert RECONNECTED in reader.reconnect()
 
     stack.kubectl("-n", "kube-system", "rollout", "status", "daemonset/cilium", "--timeout=180s")
     # The CronJob is newer than the snapshot.
     stack.kubectl("-n", "kube-system", "get", "cronjob", "etcd-backup")
     config = stack.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o=yaml")
     assert "enable-policy: always" in config
-    assert _fingerprint(stack) == before
+    assert _fingerprint(stack) == after
+    assert (after.servers, after.secrets) == (before.servers, before.secrets)
+    assert "booted" not in str(reader.findings())
 
 
 def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost(

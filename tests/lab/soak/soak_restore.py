@@ -1,23 +1,29 @@
 """Restores of old snapshots, after which the applications must have their volumes and addresses."""
 
 import json
+import os
 import re
 import shutil
+import signal
 
 import pytest
 
+from lab.api import plan_fault
 from oxide_components.commands.manual import look_up
-from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from tests.lab.helpers.addons import enable_addons, objects
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.documented_restore import LOST, SNAPSHOT, WIPED, command_lines, take_snapshot
+from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.restore_reader import RESERVED, RESTORED, Reader
+from tests.lab.helpers.released_state import use_checkout, use_release
+from tests.lab.helpers.restore_reader import RECONNECTED, RESERVED, RESTORED, Reader
 from tests.support import ROOT
 
 ENCRYPTED = "hcloud-volumes-encrypted"
 LONG_TEMPLATE = "data-of-a-monitoring-stack-with-a-rather-long-release-name"
 OLD_KUBERNETES = "1.35.4"
+OLD_TALOS = "v1.13.13"
 CLUSTER = (ROOT / "__main__.py").read_text()
 
 COMPOSED = """
@@ -400,3 +406,56 @@ def test_any_program_restores_a_snapshot_that_is_older_than_the_addons(new_stack
     assert _field(stack, "configmap/chart", ".metadata.uid") == uid
     assert "httproutes" in stack.kubectl("get", "crds")
     _assert_recovered(reader, applications)
+
+
+def _restore(reader):
+    reader.select_snapshot()
+    reader.erase_etcd(WIPED)
+    assert RESTORED in reader.run("pulumi up")
+    reader.remove_setting()
+
+
+def _rebooted(stack, after):
+    return [event.node for event in of_stack(stack, "reboot-begin", after=after)]
+
+
+def _assert_nothing_to_reconnect(reader):
+    start = last_order(reader.stack.lab)
+    assert reader.run("bin/oxide reconnect --yes").startswith(RECONNECTED)
+    assert _rebooted(reader.stack, start) == []
+    eventually("diagnose is silent", lambda: reader.findings() == [])
+
+
+def test_a_restore_of_the_last_release_is_finished_once_and_for_all(new_stack):
+    stack = new_stack("inherited-drill", controlPlanes=3, workers=3, talosVersion=OLD_TALOS)
+    stack.set("rollout.nodeTimeout", 60)
+    first, second, third = (f"{stack.name}-worker-{number}" for number in (1, 2, 3))
+    reader = Reader(stack)
+    use_release(stack.project)
+    stack.up()
+    take_snapshot(stack)
+    _restore(reader)
+    assert RECONNECTED in reader.reconnect()
+    reader.refresh()
+
+    use_checkout(stack.project)
+    assert [finding["subject"] for finding in reader.findings()] == [first, second, third]
+    start = last_order(stack.lab)
+    killed = stack.spawn(["bin/oxide", "reconnect", "--after-restore", "--yes"])
+    eventually("the first reboot", lambda: _rebooted(stack, start))
+    os.killpg(killed.pid, signal.SIGKILL)
+    killed.communicate()
+    plan_fault(stack.lab, {"kind": "reboot_never_returns", "server": second, "count": 1})
+    report = reader.reconnect()
+    assert _rebooted(stack, start) == [first, second]
+    reader.run(re.search(r"`(hcloud server reset \d+)`", report)[1])
+    assert RECONNECTED in reader.reconnect()
+    assert _rebooted(stack, start) == [first, second, third]
+    _assert_nothing_to_reconnect(reader)
+
+    stack.set_all({"workers": 4, "talosVersion": DEFAULT_TALOS_VERSION})
+    stack.up()
+    _assert_nothing_to_reconnect(reader)
+    reader.run(f"bin/oxide replace {stack.name}-cp-1 --new-server --yes")
+    _assert_nothing_to_reconnect(reader)
+    stack.discard()

@@ -1,1 +1,1 @@
-"""Compares the volumes and load balancers in Kubernetes with those at Hetzner."""
+"""Reports what a restore leaves behind: outdated workers, and lost volumes and load balancers."""

@@ -7,6 +7,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.survey.deadlines import TimedApi
+from oxide_components.commands.survey.outdated_workers import last_restore, outdated_workers
 from oxide_components.commands.volumes.comparison import Comparison, can_compare
 from oxide_components.commands.volumes.unbound import unattributed_volumes, unbound_volumes
 from oxide_components.errors import OxideError
@@ -14,13 +15,14 @@ from oxide_components.errors import OxideError
 from .attachments import attachment_findings
 from .balancers import balancer_findings
 from .claims import claim_findings
+from .workers import worker_findings
 
 
 @dataclass(frozen=True, kw_only=True)
 class Mismatches:
     findings: Sequence[Finding] = ()
     before_refresh: str | None = None
-    """The command without which a refresh could give a PVC an empty volume."""
+    """The command without which a refresh could give a PVC an empty volume, or stall."""
     unattributed: Sequence[str] = ()
     """The IDs of the volumes that could not be checked, because they may be another cluster's."""
 
@@ -28,7 +30,7 @@ class Mismatches:
 def check_mismatches(survey: Survey) -> Mismatches:
     """Also record in the survey whether the mismatches could be checked."""
     if not can_compare(survey.cluster):
-        return Mismatches()
+        return Mismatches(findings=_only_worker_findings(survey))
     survey.topics.append(Topic.MISMATCHES)
     try:
         return lasting_mismatches(Comparison.of(survey.cluster, _ready_api(survey)))
@@ -43,9 +45,11 @@ def lasting_mismatches(comparison: Comparison) -> Mismatches:
     if suspects:
         comparison = comparison.with_current_hetzner()
     current = _findings(comparison)
+    is_outdated = any(not worker.error for worker in comparison.outdated_workers.values())
+    is_due = is_outdated or (suspects and has_lost_volumes(comparison))
     return Mismatches(
         findings=[finding for finding in current if (finding.subject, finding.problem) in suspects],
-        before_refresh=comparison.command if suspects and has_lost_volumes(comparison) else None,
+        before_refresh=comparison.command if is_due else None,
         unattributed=unattributed_volumes(comparison),
     )
 
@@ -54,6 +58,19 @@ def has_lost_volumes(comparison: Comparison) -> bool:
     """Return whether a missing PVC would be created with an empty volume instead of its own."""
     lost = (entry for entry in unbound_volumes(comparison) if not entry.other_pv)
     return any(entry.is_needed and not entry.is_reserved for entry in lost)
+
+
+def has_lost_balancers(comparison: Comparison) -> bool:
+    """Return whether a Service that a restore has lost would be created with a new IP address."""
+    return comparison.is_after_restore and any(balancer_findings(comparison))
+
+
+def _only_worker_findings(survey: Survey) -> list[Finding]:
+    if not (survey.servers and survey.ready_api_servers):
+        return []
+    restore = last_restore(survey.cluster, survey.servers.by_node)
+    workers = outdated_workers(survey.cluster, survey.servers.by_node, restore)
+    return list(worker_findings(workers.values(), restore, can_reconnect=False))
 
 
 def _ready_api(survey: Survey) -> KubernetesApi:
@@ -66,5 +83,10 @@ def _ready_api(survey: Survey) -> KubernetesApi:
 
 
 def _findings(comparison: Comparison) -> list[Finding]:
-    checks = (attachment_findings, claim_findings, balancer_findings)
-    return [finding for check in checks for finding in check(comparison)]
+    workers = comparison.outdated_workers.values()
+    return [
+        *worker_findings(workers, comparison.restore, can_reconnect=True),
+        *attachment_findings(comparison),
+        *claim_findings(comparison),
+        *balancer_findings(comparison),
+    ]

@@ -32,7 +32,7 @@ def claim_findings(comparison: Comparison) -> Iterator[Finding]:
 
 def _next_step(unbound: UnboundVolume) -> str:
     if saved_claim(unbound.pv):
-        return "run `oxide reconnect`, which finishes the exchange"
+        return f"run `{unbound.comparison.command}`, which finishes the exchange"
     if unbound.awaits_claim:
         step = "a PV reserves it for a PVC of exactly that name"
         if has_generated_name(unbound):
@@ -42,10 +42,10 @@ def _next_step(unbound: UnboundVolume) -> str:
         return obstacle
     if is_certain(unbound):
         if unbound.storage_class is None:
-            return f"run `oxide reconnect {unbound.id}`, which asks for its StorageClass"
+            return f"run `{unbound.command}`, which asks for its StorageClass"
         return f"run `{unbound.comparison.command}`"
     return (
-        f"if the PVC needs this volume's data, run `oxide reconnect {unbound.id}`. To keep the "
+        f"if the PVC needs this volume's data, run `{unbound.command}`. To keep the "
         f"volume without a PVC, run `hcloud volume remove-label {unbound.id} pvc-name`"
     )
 

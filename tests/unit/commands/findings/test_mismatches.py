@@ -6,7 +6,6 @@ import pytest
 from hcloud.load_balancers import LoadBalancerTarget
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
-from oxide_components.common.facts.naming import LABEL_RESTORE
 from tests.support.shop import DRIVER, FIRST, NAME, PVS, SECOND, Shop
 
 UNLABELLED = {"cluster": None, "network": None}
@@ -66,11 +65,11 @@ def test_an_attached_volume_without_an_attachment_is_a_warning(demo, shop):
 
 def test_the_command_has_its_flag_until_a_refresh_has_followed_the_restore(demo, shop):
     shop.bound_volume(on=SECOND)
-    server = shop.server("demo-cp-1")
-    server.update(labels={**server.labels, LABEL_RESTORE: "20270101000000"})
+    number = demo.record_restore()
+    demo.boot(FIRST, SECOND)
     assert _commands(_only_finding(demo)) == ["oxide reconnect --after-restore"]
 
-    demo.resource("ApiGate", "api")["outputs"]["refreshed_restores"] = 20270101000000
+    demo.resource("ApiGate", "api")["outputs"]["refreshed_restores"] = number
     assert _commands(_only_finding(demo)) == ["oxide reconnect"]
 
 

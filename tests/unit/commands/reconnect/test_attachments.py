@@ -157,6 +157,21 @@ def test_a_volume_that_moves_during_the_last_look_stays_on_its_new_server(
     assert shop.holder_of(volume) == FIRST
 
 
+def test_a_server_that_starts_after_it_was_seen_off_keeps_its_volume(demo, shop, reconnect, volume):
+    def start(_method, path):
+        # The plan has listed the volumes once, and the first round does so again.
+        is_first_round = demo.requests()["GET /volumes"] == 2
+        if path == ATTACHMENTS and is_first_round and shop.server(SECOND).status == "off":
+            shop.server(SECOND).power_on().wait_until_finished()
+
+    shop.server(SECOND).power_off().wait_until_finished()
+    _mount(demo, volume)
+    demo.kubernetes.before_request = start
+
+    assert reconnect("--yes").code == 1
+    assert (shop.server(SECOND).status, shop.holder_of(volume)) == ("running", SECOND)
+
+
 def test_a_refused_detach_is_repeated_only_after_another_look(demo, shop, reconnect, clock, volume):
     path = f"/volumes/{volume.id}/actions/detach"
     demo.fault(kind="error", method="POST", path=path, status=423, code="locked", count=1)

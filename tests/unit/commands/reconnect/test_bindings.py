@@ -1,10 +1,12 @@
 """`oxide reconnect` reserves volumes for their PVCs, and never guesses."""
 
+import re
+
 import pytest
 
 from oxide_components.commands.volumes.unbound import EXCHANGE
-from oxide_components.common.facts.naming import LABEL_RESTORE
 from tests.support.shop import CLAIMS, DRIVER, FIRST, PVS, SECOND, SHOP
+from tests.support.surveyed_cluster import NOT_READY
 
 PVC = "kubernetes:core/v1:PersistentVolumeClaim"
 
@@ -15,9 +17,9 @@ SHORTENED = LONG_NAME[-63:].lstrip("-.")
 
 
 @pytest.fixture
-def restored(shop):
-    server = shop.server("demo-cp-1")
-    server.update(labels={**server.labels, LABEL_RESTORE: "20270101000000"})
+def restored(demo):
+    demo.record_restore()
+    demo.boot(FIRST, SECOND)
 
 
 def _spec(demo, name="pvc-old"):
@@ -131,9 +133,14 @@ def test_a_reservation_for_a_shortened_name_is_corrected(demo, shop, reconnect):
     assert _bound_pv(demo, LONG_NAME) == volume.name
 
 
-def test_a_volume_of_the_users_own_driver_is_reserved_if_attached_or_named(demo, shop, reconnect):
+@pytest.mark.parametrize(
+    ("cluster", "network"), [(None, None), ("demo", None), ("myCluster", None), ("demo", "private")]
+)
+def test_a_volume_of_the_users_own_driver_is_reserved_if_attached_or_named(
+    demo, shop, reconnect, cluster, network
+):
     shop.stateful_set("db", "data")
-    unlabelled = {"cluster": None, "network": None}
+    unlabelled = {"cluster": cluster, "network": network}
     attached = shop.volume("attached", on=FIRST, **unlabelled, **{"pvc-name": "data-db-1"})
     detached = shop.volume("detached", **unlabelled, **{"pvc-name": "data-db-2"})
 
@@ -190,7 +197,7 @@ def test_a_general_yes_exchanges_nothing(demo, shop, reconnect, arguments, typed
     result = reconnect(*arguments, typed=typed)
 
     assert (result.code, demo.kubernetes.writes) == (1, [])
-    assert f"`oxide reconnect {volume.id}`" in result.output
+    assert f"`oxide reconnect --after-restore {volume.id}`" in result.output
 
 
 @pytest.mark.parametrize("is_named", [True, False])
@@ -319,7 +326,7 @@ def test_a_released_pv_that_was_bound_again_after_the_snapshot_needs_a_choice(
         demo.record(PVC, "db", metadata={"uid": "later", "namespace": "shop", "name": "db"})
     holder = shop.holder_of(volume)
 
-    assert f"`oxide reconnect {volume.id}`" in reconnect("--yes").output
+    assert f"`oxide reconnect --after-restore {volume.id}`" in reconnect("--yes").output
     assert (demo.kubernetes.writes, shop.holder_of(volume)) == ([], holder)
 
     reconnect("--yes", volume.id)
@@ -363,3 +370,40 @@ def test_an_exchange_ends_if_pods_keep_returning_to_the_node(demo, shop, reconne
     demo.kubernetes.before_request = lambda *_: None
     assert reconnect("--yes").code == 0
     assert _bound_pv(demo) == volume.name
+
+
+def test_the_report_names_the_volume_that_an_exchange_has_released(demo, shop, reconnect):
+    older = shop.volume()
+    released = shop.bound_volume("new")
+    kept = shop.volume("kept", **{"pvc-name": "kept"})
+    shop.pv(kept, "Released", "Retain", claim="kept")
+
+    output = " ".join(reconnect("--yes", older.id).output.split())
+
+    assert re.findall(r"no longer uses volume (\d+) .*? billed", output) == [str(released.id)]
+
+
+@pytest.mark.parametrize(
+    ("holder", "cause"),
+    [
+        ("claim", "its finalizer example.com/backup"),
+        ("pod", "the finalizer example.com/backup of pod shop/db-0"),
+        ("node", f"pod shop/db-0, whose node {FIRST} is not Ready"),
+    ],
+)
+def test_an_exchange_names_what_keeps_the_pvc(demo, shop, reconnect, holder, cause):
+    older = shop.volume()
+    shop.bound_volume("new")
+    pod = demo.kubernetes.objects[f"{SHOP}/pods/db-0"]
+    if holder == "claim":
+        demo.kubernetes.named(CLAIMS)["db"]["metadata"]["finalizers"] = ["example.com/backup"]
+    else:
+        pod["metadata"] |= {"deletionTimestamp": "now", "finalizers": ["example.com/backup"]}
+    if holder == "node":
+        demo.node(FIRST)["status"]["conditions"] = NOT_READY
+
+    result = reconnect("--yes", older.id)
+
+    assert result.code == 1
+    assert f"PVC shop/db is terminating, and waits for {cause}" in " ".join(result.output.split())
+    assert "no longer uses" not in result.output

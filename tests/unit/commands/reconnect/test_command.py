@@ -4,22 +4,21 @@ import threading
 from datetime import UTC, datetime
 
 import pytest
-from hcloud.locations import Location
-from hcloud.server_types import ServerType
+from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
+from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.commands.volumes.unbound import EXCHANGE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
-from tests.support.hetzner_steps import talos
 from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
-from tests.support.stored_objects import APPS, LEASES, NODES
+from tests.support.stored_objects import LEASES, NODES
 from tests.support.surveyed_cluster import NOT_READY
 
 RESTART = "service kubelet restart"
-CHANGES = 16
-"""The requests of `_aged_snapshot` that change something."""
+CHANGES = 19
+"""The requests of `_aged_snapshot` that change something: with the labels, and the reboots."""
 
 
 class Killed(BaseException):
@@ -51,8 +50,8 @@ def _stop_after(demo, monkeypatch, number, stop):
     changes = []
 
     def counting(function):
-        def call(*arguments):
-            response = function(*arguments)
+        def call(*arguments, **options):
+            response = function(*arguments, **options)
             changes.append(arguments)
             if len(changes) == number:
                 stop()
@@ -62,6 +61,8 @@ def _stop_after(demo, monkeypatch, number, stop):
 
     monkeypatch.setattr(demo.kubernetes, "_write", counting(demo.kubernetes._write))
     monkeypatch.setattr(BoundVolume, "detach", counting(BoundVolume.detach))
+    monkeypatch.setattr(BoundServer, "update", counting(BoundServer.update))
+    monkeypatch.setattr(TalosNode, "reboot", counting(TalosNode.reboot))
     return changes
 
 
@@ -85,6 +86,7 @@ def _assert_reconnected(demo, shop, volumes):
     assert [shop.holder_of(volume) for volume in volumes] == [None] * 3
     assert demo.kubernetes.named(ATTACHMENTS) == {}
     assert "demo-old-1" not in demo.kubernetes.named(NODES)
+    assert demo.reboots == [FIRST, SECOND]
 
 
 def _kill():
@@ -152,7 +154,41 @@ def test_only_nodes_without_a_server_are_deleted(demo, shop, reconnect):
 
     deleted = [f"{NODES}/removed", f"{SHOP}/pods/orphan", f"{NODES}/without-controller"]
     assert demo.kubernetes.paths_of("DELETE") == deleted
-    assert demo.talos_calls.count(RESTART) == 1
+    assert demo.reboots == [SECOND]
+
+
+@pytest.mark.parametrize("name", ["demo-cp-2", FIRST])
+def test_a_new_server_registers_again_in_place_of_its_predecessors_node(
+    demo, shop, reconnect, name
+):
+    demo.record_restore()
+    demo.boot(FIRST, SECOND)
+    demo.machine(FIRST)["lacks_kubelet"] = True
+    demo.node(name)["spec"]["providerID"] = "hcloud://1"
+    demo.node(SECOND)["spec"]["providerID"] = f"hcloud://{shop.server(SECOND).id}"
+    shop.pod("old", "none", name)
+
+    def start_kubelet(_method, _path):
+        demo.machine(FIRST)["lacks_kubelet"] = RESTART not in demo.talos_calls
+
+    demo.kubernetes.before_request = start_kubelet
+    result = reconnect("--after-restore", typed="yes\n")
+
+    assert result.code == 0
+    assert f"register again: {name}" in result.output.partition("Type yes")[0]
+    assert demo.kubernetes.paths_of("DELETE") == [f"{NODES}/{name}", f"{SHOP}/pods/old"]
+    assert (demo.talos_calls.count(RESTART), demo.reboots) == (1, [])
+    assert "providerID" not in demo.node(name)["spec"]
+
+
+def test_a_kubelet_that_does_not_register_again_is_reported(demo, reconnect):
+    del demo.kubernetes.objects[f"{NODES}/demo-cp-2"]
+    demo.machine("demo-cp-2")["lacks_kubelet"] = True
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert result.code == 1
+    assert "demo-cp-2 has not joined the cluster" in result.output
 
 
 def test_a_node_that_the_plan_has_not_named_is_not_deleted(demo, reconnect, monkeypatch):
@@ -174,30 +210,6 @@ def test_the_pods_of_a_deleted_node_go_before_it_registers_again(demo, shop, rec
     reconnect("--after-restore", "--yes")
 
     assert demo.kubernetes.paths_of("DELETE") == [f"{SHOP}/pods/old"]
-
-
-def test_the_kubelets_of_all_workers_and_cilium_are_restarted(demo, shop, reconnect):
-    labels = {"cluster": "demo", naming.NODE_GROUP_LABEL: "demo-batch"}
-    options = {"location": Location("nbg1"), "labels": labels, "networks": [shop.network]}
-    shop.cloud.servers.create("demo-batch-a", ServerType("cx33"), talos(shop.cloud), **options)
-    _add_node(demo, "demo-batch-a")
-
-    result = reconnect("--after-restore", "--yes")
-
-    assert result.code == 0
-    assert demo.talos_calls.count(RESTART) == 3
-    assert "demo-cp" not in result.errors
-    assert f"{APPS}/daemonsets/cilium" in demo.kubernetes.paths_of("PATCH")
-
-
-def test_a_silent_worker_does_not_stop_the_other_steps(demo, shop, reconnect):
-    demo.machine(FIRST)["refuses"] = True
-    volume = shop.bound_volume(on=SECOND)
-
-    result = reconnect("--after-restore", "--yes")
-
-    assert (result.code, shop.holder_of(volume)) == (1, None)
-    assert f"{FIRST}: its kubelet was not restarted" in result.output
 
 
 def test_the_token_of_another_project_deletes_no_node(demo, shop, reconnect):
@@ -224,7 +236,7 @@ def test_a_healthy_cluster_with_kept_volumes_and_a_neighbour_is_not_changed(demo
 
     reconnect("--yes")
 
-    assert demo.kubernetes.writes == []
+    assert (demo.kubernetes.writes, demo.talos_calls) == ([], [])
     assert {route.split()[0] for route, _ in demo.requests().items() - before.items()} == {"GET"}
 
 

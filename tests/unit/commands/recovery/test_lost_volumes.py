@@ -3,6 +3,7 @@
 import pytest
 
 from oxide_components.commands.recovery import recover
+from oxide_components.commands.recovery.lost_volumes import reconnect_commands
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from tests.support.shop import FIRST, Shop
@@ -30,3 +31,16 @@ def test_only_a_lost_volume_limits_the_refresh(demo, monkeypatch, capsys, situat
     assert update == ("up", "--yes")
     assert (KUBERNETES_OBJECTS in refresh) == (situation == "lost")
     assert ("`oxide reconnect`" in capsys.readouterr().out) == (situation == "lost")
+
+
+@pytest.mark.parametrize("is_restored", [True, False])
+def test_a_lost_load_balancer_limits_the_refresh_only_after_a_restore(demo, is_restored):
+    Shop(demo).balancer()
+    if is_restored:
+        demo.record_restore()
+    demo.status()
+    pulumi = PulumiCli(None)
+
+    commands = reconnect_commands(pulumi, exported(pulumi))
+
+    assert commands == ["`oxide reconnect --after-restore`"] * is_restored

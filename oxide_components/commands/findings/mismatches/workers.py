@@ -1,0 +1,31 @@
+"""Reports the workers that have not booted since a restore."""
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from oxide_components.commands.findings.finding import Finding, Severity
+from oxide_components.commands.survey.outdated_workers import Restore, RunningNode
+
+PAGE: Final = "docs/restore.md#why-the-workers-reboot"
+
+
+def worker_findings(
+    workers: Iterable[RunningNode], restore: Restore | None, *, can_reconnect: bool
+) -> Iterator[Finding]:
+    if restore is None:
+        return
+    for worker in workers:
+        step = f"run `oxide reconnect --after-restore`, which reboots it ({PAGE})"
+        if not can_reconnect:
+            step = f"run `talosctl -n {worker.address} reboot`, for one worker at a time ({PAGE})"
+        if worker.error:
+            problem = f"may not have booted since {restore}, and does not answer: {worker.error}"
+            reset = f"hcloud server reset {worker.server.id}"
+            step = f"check again. If it stays unreachable, run `{reset}` ({PAGE})"
+            yield Finding(worker.name, problem, step, Severity.UNKNOWN)
+        elif restore.is_recorded:
+            problem = f"has not booted since {restore}, so its kubelet and pods miss changes"
+            yield Finding(worker.name, problem, step)
+        else:
+            problem = "may not have booted since the restore, whose time is not recorded"
+            yield Finding(worker.name, problem, step, Severity.UNKNOWN)

@@ -1,0 +1,203 @@
+"""
+Reboots the workers that have not booted since the restore.
+
+It does not drain them: their kubelets would see no eviction, and their operators no cordon.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.hetzner.client import by_id
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.drain import is_finished, uid_of
+from oxide_components.clients.kubernetes.objects import not_ready_reason, qualified_name
+from oxide_components.clients.kubernetes.services import is_serving
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.findings.mismatches.workers import PAGE
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.survey.outdated_workers import (
+    Restore,
+    RunningNode,
+    has_booted_since,
+    running_nodes,
+)
+from oxide_components.commands.volumes.comparison import Comparison
+from oxide_components.common.facts.naming import LABEL_RESTORE
+from oxide_components.common.process.progress import (
+    WaitTimeoutError,
+    log_progress,
+    log_warning,
+    wait_until,
+)
+from oxide_components.errors import OxideError, listed
+from oxide_components.provider.bootstrap.restore_label import write_label
+from oxide_components.provider.nodes.inputs import ChangeInputs
+
+POD_TIMEOUT: Final = 120.0
+"""Seconds for the interrupted pods to become Ready before the next reboot."""
+
+_POLL_INTERVAL: Final = 5.0
+_UP_STAGES: Final = ("booting", "running")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Rollout:
+    max_unavailable: int
+    node_timeout: float
+
+    @classmethod
+    def of(cls, cluster: RecordedCluster) -> "Rollout":
+        roster = next(iter(cluster.inputs("Roster")), {})
+        return cls(
+            max_unavailable=int(roster.get("max_unavailable") or ChangeInputs.max_unavailable),
+            node_timeout=roster.get("node_timeout") or ChangeInputs.node_timeout,
+        )
+
+
+def check_clock(comparison: Comparison) -> None:
+    """Before the time of the restore, a worker would still be outdated after its reboot."""
+    restore = comparison.restore
+    if restore and comparison.outdated_workers and restore.time > datetime.now(UTC):
+        raise OxideError(
+            f"{restore} is in the future. Correct this machine's clock, or else the label "
+            f"{LABEL_RESTORE} of the control planes' servers ({PAGE}). Nothing was changed"
+        )
+
+
+class WorkersDownError(OxideError):
+    def __init__(self, findings: Sequence[Finding]) -> None:
+        super().__init__(f"{listed([finding.subject for finding in findings])} did not return")
+        self.findings = findings
+
+
+class Reboots:
+    def __init__(
+        self, api: KubernetesApi, talosctl: Talosctl, announced: Comparison, restore: Restore
+    ) -> None:
+        self._api = api
+        self._talosctl = talosctl
+        self._announced = announced
+        self._cluster = announced.cluster
+        self._restore = restore
+        self._rollout = Rollout.of(announced.cluster)
+
+    def run(self) -> Iterator[list[str]]:
+        """Yield the names of each group of workers once it is back."""
+        if not self._restore.is_recorded:
+            self._record_restore()
+        # An interrupted run may have left a worker that is still rebooting.
+        nodes = running_nodes(self._cluster, self._announced.hetzner.nodes)
+        self._await([node for node in nodes if node.is_worker], self._down_reason)
+        groups = self._groups()
+        for group in groups:
+            unready_before = self._unready_pods()
+            self._await(group, self._reboot_if_outdated)
+            self._await(group, self._absence_reason)
+            yield [worker.name for worker in group]
+            if group is not groups[-1]:
+                self._await_pods(unready_before)
+
+    def _record_restore(self) -> None:
+        """Let the next run tell which workers this one has rebooted."""
+        servers = self._announced.with_current_hetzner().hetzner.nodes
+        names = {endpoint.name for endpoint in self._cluster.control_planes} & servers.keys()
+        write_label([servers[name] for name in sorted(names)], self._restore.time)
+
+    def _groups(self) -> list[list[RunningNode]]:
+        """New Nodes come last, because they need controllers that may run on the other workers."""
+        registered = {node.name for node in self._api.list_nodes()}
+        workers = list(self._announced.outdated_workers.values())
+        workers.sort(key=lambda worker: worker.name not in registered)
+        size = self._rollout.max_unavailable
+        return [workers[start : start + size] for start in range(0, len(workers), size)]
+
+    def _reboot_if_outdated(self, worker: RunningNode) -> None:
+        machine = worker.talos(self._talosctl, self._cluster)
+        if machine.stage() in _UP_STAGES and not has_booted_since(machine, self._restore):
+            log_progress(None, f"rebooting {worker.name}")
+            machine.reboot()
+
+    def _down_reason(self, worker: RunningNode) -> str | None:
+        """Return None if the worker is back from its reboot, or has not begun it."""
+        machine = worker.talos(self._talosctl, self._cluster)
+        if (stage := machine.stage()) not in _UP_STAGES:
+            return f"is {stage}"
+        return self._report_reason(worker) if has_booted_since(machine, self._restore) else None
+
+    def _absence_reason(self, worker: RunningNode) -> str | None:
+        if not has_booted_since(worker.talos(self._talosctl, self._cluster), self._restore):
+            return "has not restarted yet"
+        return self._report_reason(worker)
+
+    def _report_reason(self, worker: RunningNode) -> str | None:
+        """A restored Node is Ready even before its kubelet reports."""
+        node = self._api.node(worker.name)
+        if node and node.boot_id != worker.talos(self._talosctl, self._cluster).boot_id():
+            return "has not reported since its boot"
+        return not_ready_reason(node)
+
+    def _await(
+        self, workers: Sequence[RunningNode], reason_of: Callable[[RunningNode], str | None]
+    ) -> None:
+        """Poll `reason_of` for each worker until it returns None, or the server is off or gone."""
+        reasons = {worker.name: "has not been checked" for worker in workers}
+
+        def reason() -> str | None:
+            for worker in [worker for worker in workers if worker.name in reasons]:
+                try:
+                    text = reason_of(worker)
+                except TalosError as error:
+                    text = f"does not answer: {error}" if self._is_running(worker) else None
+                if text:
+                    reasons[worker.name] = text
+                else:
+                    del reasons[worker.name]
+            return listed([f"{name} {text}" for name, text in reasons.items()], 3) or None
+
+        timeout = self._rollout.node_timeout
+        silence = (ApiUnavailableError,)
+        try:
+            wait_until("the workers", None, timeout, reason, _POLL_INTERVAL, silence=silence)
+        except WaitTimeoutError:
+            down = [worker for worker in workers if worker.name in reasons]
+            findings = [_failure(worker, reasons[worker.name], timeout) for worker in down]
+            raise WorkersDownError(findings) from None
+
+    def _is_running(self, worker: RunningNode) -> bool:
+        client = hetzner_api.lookup_client(self._cluster.account)
+        try:
+            with hetzner_api.explained(f"server {worker.name}"):
+                server = by_id(client.servers, worker.server.id)
+        except hetzner_api.HetznerError:
+            return True
+        return server is not None and server.status != "off"
+
+    def _unready_pods(self) -> dict[str, str]:
+        """Return the name of each pod by its UID."""
+        pods = (pod for pod in self._api.items("/api/v1/pods") if not is_finished(pod))
+        return {uid_of(pod): qualified_name(pod) for pod in pods if not is_serving(pod)}
+
+    def _await_pods(self, unready_before: dict[str, str]) -> None:
+        def reason() -> str | None:
+            unready = self._unready_pods()
+            names = sorted(unready[uid] for uid in unready.keys() - unready_before.keys())
+            return f"{listed(names, 3)} not Ready" if names else None
+
+        silence = (ApiUnavailableError,)
+        try:
+            wait_until("the pods", None, POD_TIMEOUT, reason, _POLL_INTERVAL, silence=silence)
+        except WaitTimeoutError as error:
+            log_warning(None, f"{error}. Requests may fail during the next reboot")
+
+
+def _failure(worker: RunningNode, reason: str, timeout: float) -> Finding:
+    return Finding(
+        worker.name,
+        f"stops the reboots, because after {timeout:.0f} s it {reason}",
+        f"if it hangs, run `hcloud server reset {worker.server.id}`. To continue without it, run "
+        f"`hcloud server poweroff {worker.server.id}`. Then run this command again",
+    )

@@ -1,0 +1,350 @@
+"""A worker that has not booted since the restore is rebooted, and keeps its volumes until then."""
+
+import re
+import threading
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from hcloud.locations import Location
+from hcloud.server_types import ServerType
+from hcloud.volumes import BoundVolume
+
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.commands.reconnect.reboots import POD_TIMEOUT
+from oxide_components.common.facts import naming
+from oxide_components.common.process import progress
+from tests.support.hetzner_steps import talos
+from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
+from tests.support.stored_objects import LEASES
+from tests.support.surveyed_cluster import NOT_READY
+
+FLAG = "`oxide reconnect --after-restore`"
+HOUR = timedelta(hours=1)
+
+
+@pytest.fixture
+def restored(demo, shop):
+    """The kubelets of both workers still renew their leases. Return the label's number."""
+    for name in (FIRST, SECOND):
+        spec = {"renewTime": datetime.now(UTC).isoformat()}
+        demo.kubernetes.add(LEASES, {"metadata": {"name": name}, "spec": spec})
+    demo.roster["node_timeout"] = 60
+    return demo.record_restore()
+
+
+@pytest.fixture
+def moved(shop):
+    """The snapshot has its pod on the first worker."""
+    volume = shop.bound_volume(on=SECOND)
+    shop.attachment(FIRST)
+    return volume
+
+
+def _text(output):
+    return " ".join(output.split())
+
+
+def _question(result):
+    return _text(result.output.partition("Type yes")[0])
+
+
+def _after_each_reboot(monkeypatch, action):
+    reboot = TalosNode.reboot
+    monkeypatch.setattr(TalosNode, "reboot", lambda node: (reboot(node), action(node.name)))
+
+
+def _add_joined_worker(demo, shop, name, **labels):
+    """The stack's state does not have it."""
+    options = {"location": Location("nbg1"), "labels": labels, "networks": [shop.network]}
+    server = shop.cloud.servers.create(
+        name, ServerType("cx33"), talos(shop.cloud), **options
+    ).server
+    address = shop.server(name).private_net[0].ip
+    demo.talos[address] = {**demo.machine(FIRST), "name": name}
+    return server
+
+
+@pytest.mark.usefixtures("restored")
+def test_the_question_names_the_outdated_workers_and_only_those_reboot(demo, shop, reconnect):
+    shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
+    group = {"cluster": "demo", naming.NODE_GROUP_LABEL: "demo-batch"}
+    _add_joined_worker(demo, shop, "demo-batch-a", **group)
+    _add_joined_worker(demo, shop, "demo-team-1", **naming.labels("demo", pool="team", index=1))
+    _add_joined_worker(demo, shop, "staging-worker-1", cluster="staging")
+    demo.add_node("demo-worker-3")
+    shop.server("demo-worker-3").power_off().wait_until_finished()
+    demo.boot(FIRST)
+    demo.boot(SECOND, ago=timedelta(seconds=30))
+
+    result = reconnect("--after-restore", typed="yes\n")
+
+    assert result.code == 0, result
+    assert demo.reboots == [SECOND, "demo-team-1", "demo-batch-a"]
+    assert f"UTC: {', '.join(demo.reboots)}. They are not drained" in _question(result)
+    assert "pods are interrupted" in _question(result)
+    assert demo.kubernetes.evicted == []
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("typed", ["", "no\n"])
+def test_no_worker_reboots_without_a_confirmation(demo, reconnect, typed):
+    assert reconnect("--after-restore", typed=typed).code == 1
+    assert demo.reboots == []
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_worker_that_the_question_has_not_named_does_not_reboot(
+    demo, shop, reconnect, monkeypatch
+):
+    def confirm_late():
+        shop.server(SECOND).power_on().wait_until_finished()
+        return True
+
+    shop.server(SECOND).power_off().wait_until_finished()
+    monkeypatch.setattr("oxide_components.commands.reconnect.command.confirms", confirm_late)
+    reconnect("--after-restore")
+
+    assert demo.reboots == [FIRST]
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_worker_that_boots_during_the_question_does_not_reboot(demo, reconnect, monkeypatch):
+    confirms = "oxide_components.commands.reconnect.command.confirms"
+    monkeypatch.setattr(confirms, lambda: demo.boot(FIRST) or True)
+
+    assert reconnect("--after-restore").code == 0
+    assert demo.reboots == [SECOND]
+
+
+@pytest.mark.parametrize("is_labelled", [True, False])
+def test_a_finished_restore_is_left_alone(demo, reconnect, is_labelled):
+    if is_labelled:
+        demo.record_restore()
+    first = reconnect("--after-restore", typed="yes\n")
+    assert ("all workers count as out of date" in _question(first)) != is_labelled
+    assert (first.code, demo.reboots) == (0, [FIRST, SECOND])
+
+    assert reconnect("--after-restore").code == 0
+    assert reconnect("--yes").code == 0
+    assert (demo.reboots, demo.kubernetes.writes, demo.findings()) == ([FIRST, SECOND], [], {})
+
+
+def test_a_second_restore_reboots_the_workers_again(demo, reconnect):
+    demo.resource("ApiGate", "api")["outputs"]["refreshed_restores"] = demo.record_restore(2 * HOUR)
+    demo.boot(FIRST, SECOND, ago=HOUR)
+    assert demo.findings() == {}
+    demo.record_restore()
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [FIRST, SECOND]
+
+
+def test_no_worker_reboots_if_the_restore_cannot_be_recorded(demo, reconnect):
+    demo.fault(kind="error", method="PUT", path="/servers", status=403, code="forbidden", count=0)
+
+    assert reconnect("--after-restore", "--yes").code == 1
+    assert demo.reboots == []
+
+
+def test_a_restore_in_the_future_reboots_no_worker(demo, reconnect):
+    demo.record_restore(-HOUR)
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, demo.reboots) == (1, [])
+    assert "clock" in result.errors
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize(("limit", "rebooted"), [(1, 1), (2, 2)])
+@pytest.mark.parametrize("fault", ["ignores_reboot", "lacks_kubelet", "not ready"])
+def test_the_reboots_stop_at_a_worker_that_does_not_return(demo, reconnect, fault, limit, rebooted):
+    demo.add_node("demo-worker-3")
+    demo.roster["max_unavailable"] = limit
+    demo.machine(FIRST)[fault] = True
+    if fault == "not ready":
+        demo.node(FIRST)["status"]["conditions"] = NOT_READY
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, demo.reboots) == (1, [FIRST, SECOND][:rebooted])
+    assert f"{FIRST}: stops the reboots" in result.output
+    assert "3: has not booted" in _text(result.output)
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("state", ["refuses", "lacks_kubelet", "stage"])
+def test_a_later_run_waits_for_a_worker_that_is_not_back(demo, shop, reconnect, state):
+    demo.machine(SECOND)[state] = "rebooting"
+    if state == "lacks_kubelet":
+        demo.boot(SECOND)
+
+    result = reconnect("--after-restore", "--yes")
+    assert (result.code, demo.reboots) == (1, [])
+
+    server_id = re.findall(r"`hcloud server poweroff (\d+)`", _text(result.output))[-1]
+    shop.cloud.servers.get_by_id(server_id).power_off().wait_until_finished()
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [FIRST]
+
+
+@pytest.mark.usefixtures("restored")
+def test_the_wait_for_a_silent_worker_ends_when_its_server_is_deleted(demo, shop, reconnect, clock):
+    demo.machine(FIRST)["refuses"] = True
+    clock.after(20, lambda: shop.server(FIRST).delete().wait_until_finished())
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_ctrl_c_stops_before_the_next_reboot(demo, reconnect, monkeypatch):
+    monkeypatch.setattr(progress, "_interrupted", threading.Event())
+    _after_each_reboot(monkeypatch, lambda name: name == FIRST and progress.interrupt())
+
+    result = reconnect("--after-restore", typed="yes\n")
+    assert (result.code, demo.reboots) == (1, [FIRST])
+    assert FLAG in result.errors
+    progress._interrupted.clear()
+
+    assert reconnect("--after-restore", typed="yes\n").code == 0
+    assert demo.reboots == [FIRST, SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("start_time", [40, 1000])
+def test_the_next_reboot_waits_briefly_for_the_interrupted_pods(
+    demo, shop, reconnect, monkeypatch, clock, start_time
+):
+    def replace_pod(name):
+        times[name] = clock.now
+        shop.pod(f"on-{name}", "none", name)["metadata"]["uid"] = name
+        ready = {"conditions": [{"type": "Ready", "status": "True"}]}
+        stored = demo.kubernetes.objects[f"{SHOP}/pods/on-{name}"]
+        clock.after(start_time, lambda: stored.update(status=ready))
+
+    times = {}
+    shop.pod("crashing", "none", SECOND)["metadata"]["uid"] = "crashing"
+    _after_each_reboot(monkeypatch, replace_pod)
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert result.code == 0
+    assert 0 <= times[SECOND] - min(start_time, POD_TIMEOUT) <= 5
+    assert ("Requests may fail" in result.errors) == (start_time > POD_TIMEOUT)
+    assert clock.now == times[SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_volume_is_detached_only_after_its_worker_has_booted(
+    demo, shop, reconnect, monkeypatch, moved
+):
+    def detach(volume):
+        rebooted[volume.id] = demo.reboots
+        return original(volume)
+
+    rebooted = {}
+    original = BoundVolume.detach
+    monkeypatch.setattr(BoundVolume, "detach", detach)
+    shop.stateful_set("db", "data")
+    lost = shop.volume("lost", on=FIRST, **{"pvc-name": "data-db-1"})
+
+    result = reconnect("--after-restore", typed="yes\n")
+
+    assert result.code == 0
+    assert f"detach from {SECOND}" in _question(result)
+    assert rebooted == {lost.id: [FIRST], moved.id: [FIRST, SECOND]}
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("fault", ["refuses", "ignores_reboot"])
+def test_a_worker_that_has_not_rebooted_keeps_its_volume(demo, shop, reconnect, moved, fault):
+    demo.machine(SECOND)[fault] = True
+    shop.stateful_set("db", "data")
+    detached = shop.volume("detached", **{"pvc-name": "data-db-1"})
+
+    assert reconnect("--after-restore", "--yes").code == 1
+    assert shop.holder_of(moved) == SECOND
+    assert demo.kubernetes.writes == [("POST", PVS)]
+    assert detached.name in demo.kubernetes.named(PVS)
+
+
+@pytest.mark.parametrize("record", ["label", "refreshed label", "state", "count of 0.12.0"])
+def test_without_the_flag_an_outdated_worker_keeps_its_volumes(
+    demo, shop, reconnect, clock, restored, moved, record
+):
+    shop.stateful_set("db", "data")
+    lost = shop.volume("lost", on=FIRST, **{"pvc-name": "data-db-1"})
+    if "label" not in record:
+        shop.server("demo-cp-1").update(labels=naming.labels("demo", pool="cp", index=1))
+    gate = demo.resource("ApiGate", "api")["outputs"]
+    if record == "count of 0.12.0":
+        gate["restores"] = 1
+    elif record != "label":
+        gate["refreshed_restores"] = float(restored)
+
+    result = reconnect("--yes", lost.id)
+
+    assert (result.code, clock.now) == (1, 0)
+    assert FLAG in _text(result.output)
+    assert (shop.holder_of(moved), shop.holder_of(lost)) == (SECOND, FIRST)
+    assert (demo.reboots, demo.kubernetes.writes) == ([], [])
+    assert all(FLAG in demo.findings()[name] for name in (FIRST, SECOND))
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert (shop.holder_of(moved), shop.holder_of(lost)) == (None, None)
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_worker_that_is_off_gives_up_its_volume(demo, shop, reconnect, moved):
+    demo.boot(FIRST)
+    shop.server(SECOND).power_off().wait_until_finished()
+
+    assert reconnect("--yes").code == 0
+    assert (shop.holder_of(moved), demo.reboots) == (None, [])
+
+
+@pytest.mark.usefixtures("restored")
+def test_no_exchange_begins_while_its_pod_is_on_an_outdated_worker(demo, shop, reconnect):
+    older = shop.volume()
+    shop.bound_volume("new")
+
+    result = reconnect("--yes", older.id)
+    assert (result.code, demo.kubernetes.writes) == (1, [])
+
+    command = re.search(rf"`oxide reconnect (\S+ {older.id})`", _text(result.output))[1]
+    assert reconnect(*command.split(), typed="yes\n").code == 0
+    assert demo.kubernetes.named(CLAIMS)["db"]["spec"]["volumeName"] == older.name
+
+
+@pytest.mark.usefixtures("restored")
+def test_diagnose_advises_the_reboots_before_a_refresh(demo):
+    demo.boot(FIRST)
+    del demo.kubernetes.objects["/apis/apps/v1/namespaces/kube-system/daemonsets/cilium"]
+
+    findings = demo.findings()
+
+    assert findings.keys() == {SECOND, "DaemonSet cilium"}
+    assert findings[SECOND].startswith("problem: has not booted since the restore")
+    assert f"first run {FLAG}" in findings["DaemonSet cilium"]
+
+
+@pytest.mark.parametrize(("ago", "is_reported"), [(HOUR, False), (timedelta(0), True)])
+def test_a_silent_worker_is_outdated_unless_it_is_newer_than_the_restore(
+    demo, shop, ago, is_reported
+):
+    demo.record_restore(ago)
+    demo.boot(FIRST)
+    demo.machine(SECOND)["refuses"] = True
+
+    assert ("may not have booted" in demo.findings()[SECOND]) == is_reported
+
+
+def test_diagnose_reports_outdated_workers_in_a_stack_that_cannot_reconnect(demo):
+    demo.record_restore()
+    demo.boot(FIRST)
+
+    findings = demo.findings()
+
+    assert findings.keys() == {SECOND}
+    assert "`talosctl -n 10.0.0.15 reboot`" in findings[SECOND]
