@@ -1,7 +1,8 @@
 """Shows what `oxide reconnect` will do, asks, and reports what is left."""
 
 import sys
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
@@ -10,8 +11,8 @@ from oxide_components.commands.diagnose import findings_with_fixes, unattributed
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
 from oxide_components.commands.question import confirms
-from oxide_components.commands.report_blocks import Line
-from oxide_components.commands.state.recorded_cluster import recorded_cluster
+from oxide_components.commands.report_blocks import Block, Line
+from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.commands.terminal import print_report
@@ -24,9 +25,16 @@ from oxide_components.provider.cluster_access import ClusterAccess
 from .consent import agreed_bindings, check_chosen
 from .decision import Binding
 from .executor import Executor
-from .nodes import await_nodes, delete_orphaned_nodes, register_nodes, unregistered_nodes
+from .nodes import delete_orphaned_nodes, register_nodes
 from .reboots import Reboots, WorkersDownError, check_clock
-from .report import exchanged_claims, node_plan, released_lines, remaining_findings, volume_plan
+from .report import (
+    exchanged_claims,
+    node_plan,
+    released_lines,
+    remaining_findings,
+    unchecked_lines,
+    volume_plan,
+)
 
 _CAUTION = (
     "Oxide looks again before each step, and also detaches volumes whose pods move meanwhile. It "
@@ -76,39 +84,63 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
     check_chosen(comparison)
     if request.after_restore:
         check_clock(comparison)
+        print_report([*unchecked_lines(comparison)])
     bindings = agreed_bindings(comparison, may_ask=not request.confirmed)
-    plan = [*volume_plan(comparison, bindings)]
-    if request.after_restore:
-        rebooted = comparison.without_outdated(comparison.outdated_workers)
-        plan = [*volume_plan(rebooted, bindings), *node_plan(comparison)]
-    if not plan:
-        return _report(pulumi, _Result(comparison), replaced_claims=())
-    print_report([*plan, Line(_CAUTION, indent=0, always_wrap=True)])
-    if not (request.confirmed or confirms()):
-        print("Nothing was changed.", file=sys.stderr)
-        return 1
+    if plan := _plan(comparison, bindings, request):
+        print_report([*plan, Line(_CAUTION, indent=0, always_wrap=True)])
+        if not (request.confirmed or confirms()):
+            print("Nothing was changed.", file=sys.stderr)
+            return 1
     try:
-        result = _carry_out(api, comparison, bindings, request)
+        if plan:
+            result = _carry_out(api, comparison, bindings, request)
+        else:
+            result = (
+                _await_workers(api, comparison) if request.after_restore else _Result(comparison)
+            )
         return _report(pulumi, result, replaced_claims=exchanged_claims(comparison, bindings))
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command}`") from None
 
 
-def _carry_out(
-    api: KubernetesApi, comparison: Comparison, bindings: Mapping[str, Binding], request: Request
-) -> _Result:
-    cluster = comparison.cluster
+def _plan(comparison: Comparison, bindings: Mapping[str, Binding], request: Request) -> list[Block]:
+    if not request.after_restore:
+        return [*volume_plan(comparison, bindings)]
+    rebooted = comparison.without_outdated(comparison.outdated_workers)
+    return [*volume_plan(rebooted, bindings), *node_plan(comparison)]
+
+
+@contextmanager
+def _talosctl(cluster: RecordedCluster) -> Iterator[Talosctl]:
     access = ClusterAccess(
         cluster_name=cluster.name,
         control_planes=cluster.control_planes,
         talosconfig=cluster.outputs["talosconfig"],
     )
-    failures: list[Finding] = []
     with on_terminal(), access.locked() as talosctl:
+        yield talosctl
+
+
+def _await_workers(api: KubernetesApi, comparison: Comparison) -> _Result:
+    """Change nothing, but do not succeed while a worker is not back from its reboot."""
+    try:
+        with _talosctl(comparison.cluster) as talosctl:
+            Reboots(api, talosctl, comparison).await_earlier_run()
+    except WorkersDownError as error:
+        return _Result(comparison, error.findings)
+    return _Result(comparison)
+
+
+def _carry_out(
+    api: KubernetesApi, comparison: Comparison, bindings: Mapping[str, Binding], request: Request
+) -> _Result:
+    failures: list[Finding] = []
+    with _talosctl(comparison.cluster) as talosctl:
         if request.after_restore:
             failures, comparison = _renew_nodes(api, talosctl, comparison, bindings)
         unfinished = Executor(api, comparison, bindings).run()
-    return _Result(Comparison.of(cluster, api, comparison.assumptions), failures, unfinished)
+    current = Comparison.of(comparison.cluster, api, comparison.assumptions)
+    return _Result(current, failures, unfinished)
 
 
 def _renew_nodes(
@@ -116,20 +148,18 @@ def _renew_nodes(
 ) -> tuple[list[Finding], Comparison]:
     """Return the failures, and the comparison without the workers that have booted."""
     delete_orphaned_nodes(api, announced)
-    failures = list(register_nodes(api, talosctl, announced))
+    failures = register_nodes(api, talosctl, announced)
     comparison = announced
-    if announced.restore and announced.outdated_workers:
-        # Reserve each volume as early as possible: a rebooted GitOps controller creates lost PVCs.
-        Executor(api, comparison, bindings).advance()
-        try:
-            for names in Reboots(api, talosctl, announced, announced.restore).run():
-                comparison = comparison.without_outdated(names)
-                Executor(api, comparison, bindings).advance()
-        except WorkersDownError as error:
-            return [*failures, *error.findings], comparison
-    restarted = {node.name for node in unregistered_nodes(announced)}
-    restarted -= {*announced.outdated_workers, *(finding.subject for finding in failures)}
-    return [*failures, *await_nodes(api, sorted(restarted))], comparison
+    # Reserve each volume as early as possible: a rebooted GitOps controller creates lost PVCs.
+    Executor(api, comparison, bindings).advance()
+    try:
+        for names in Reboots(api, talosctl, announced).run():
+            failures = [finding for finding in failures if finding.subject not in names]
+            comparison = comparison.without_outdated(names)
+            Executor(api, comparison, bindings).advance()
+    except WorkersDownError as error:
+        failures += error.findings
+    return failures, comparison
 
 
 def _report(pulumi: PulumiCli, result: _Result, *, replaced_claims: Collection[str]) -> int:

@@ -1,6 +1,7 @@
 """Brings the restored Node objects in line with the servers that exist."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection
+from contextlib import suppress
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
@@ -12,7 +13,7 @@ from oxide_components.clients.kubernetes.stale_nodes import (
 )
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.survey.outdated_workers import RunningNode, running_nodes
+from oxide_components.commands.survey.outdated_workers import RunningNode
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
@@ -38,8 +39,13 @@ def orphaned_nodes(comparison: Comparison) -> list[str]:
 def unregistered_nodes(comparison: Comparison) -> list[RunningNode]:
     """Return the running servers that have no Node of their own."""
     registered = comparison.kubernetes.nodes.keys() - orphaned_nodes(comparison)
-    nodes = running_nodes(comparison.cluster, comparison.hetzner.nodes)
-    return [node for node in nodes if node.name not in registered]
+    return [node for node in comparison.running_nodes if node.name not in registered]
+
+
+def foreign_nodes(comparison: Comparison) -> list[str]:
+    """Name the Nodes that run on other machines than the cluster's servers."""
+    others = comparison.kubernetes.nodes.keys() - comparison.hetzner.nodes.keys()
+    return sorted(others - {*orphaned_nodes(comparison)})
 
 
 def delete_orphaned_nodes(api: KubernetesApi, announced: Comparison) -> None:
@@ -49,33 +55,35 @@ def delete_orphaned_nodes(api: KubernetesApi, announced: Comparison) -> None:
         delete_with_pods(api, name)
 
 
-def register_nodes(
-    api: KubernetesApi, talosctl: Talosctl, announced: Comparison
-) -> Iterator[Finding]:
-    """A kubelet registers only at startup, so restart it, unless its worker will reboot."""
+def register_nodes(api: KubernetesApi, talosctl: Talosctl, announced: Comparison) -> list[Finding]:
+    """Restart the kubelets without a Node, which register only at startup. Return the failures."""
+    failures = []
+    restarted = []
     for node in unregistered_nodes(announced):
         if api.node(node.name):
             continue
         # An earlier run may have stopped after it deleted the Node.
         delete_pods_on(api, node.name)
-        if node.name in announced.outdated_workers:
-            continue
         log_progress(None, f"restarting the kubelet of {node.name}")
         try:
             node.talos(talosctl, announced.cluster).run_once("service", "kubelet", "restart")
+            restarted.append(node.name)
         except TalosError as error:
-            yield Finding(node.name, f"its kubelet was not restarted: {error}", _FIX)
+            failures.append(Finding(node.name, f"its kubelet was not restarted: {error}", _FIX))
+    return [*failures, *_await_nodes(api, restarted)]
 
 
-def await_nodes(api: KubernetesApi, names: Collection[str]) -> Iterator[Finding]:
+def _await_nodes(api: KubernetesApi, names: Collection[str]) -> list[Finding]:
+    reasons: dict[str, str] = {}
+
     def reason() -> str | None:
-        reasons = {name: not_ready_reason(api.node(name)) for name in names}
-        return listed([f"{name} {text}" for name, text in reasons.items() if text], 3) or None
+        nonlocal reasons
+        reasons = {name: text for name in names if (text := not_ready_reason(api.node(name)))}
+        return listed([f"{name} {text}" for name, text in reasons.items()], 3) or None
 
-    try:
+    with suppress(WaitTimeoutError):
         wait_until("the nodes", None, TIMEOUT, reason, silence=(ApiUnavailableError,))
-    except WaitTimeoutError as error:
-        yield Finding("nodes", str(error), _FIX)
+    return [Finding(name, text, _FIX) for name, text in reasons.items()]
 
 
 def _is_orphaned(comparison: Comparison, node: KubeNode) -> bool:

@@ -4,7 +4,7 @@ Reboots the workers that have not booted since the restore.
 It does not drain them: their kubelets would see no eviction, and their operators no cordon.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
@@ -23,7 +23,6 @@ from oxide_components.commands.survey.outdated_workers import (
     Restore,
     RunningNode,
     has_booted_since,
-    running_nodes,
 )
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.facts.naming import LABEL_RESTORE
@@ -40,7 +39,9 @@ from oxide_components.provider.nodes.inputs import ChangeInputs
 POD_TIMEOUT: Final = 120.0
 """Seconds for the interrupted pods to become Ready before the next reboot."""
 
-_POLL_INTERVAL: Final = 5.0
+_POLL_INTERVAL: Final = 8.0
+"""Each poll sends Hetzner one request for each worker that is not back."""
+
 _UP_STAGES: Final = ("booting", "running")
 
 
@@ -75,45 +76,45 @@ class WorkersDownError(OxideError):
 
 
 class Reboots:
-    def __init__(
-        self, api: KubernetesApi, talosctl: Talosctl, announced: Comparison, restore: Restore
-    ) -> None:
+    def __init__(self, api: KubernetesApi, talosctl: Talosctl, announced: Comparison) -> None:
         self._api = api
         self._talosctl = talosctl
         self._announced = announced
         self._cluster = announced.cluster
-        self._restore = restore
+        self._restore = announced.restore or Restore.unrecorded()
         self._rollout = Rollout.of(announced.cluster)
 
     def run(self) -> Iterator[list[str]]:
         """Yield the names of each group of workers once it is back."""
-        if not self._restore.is_recorded:
+        outdated = list(self._announced.outdated_workers.values())
+        if outdated and not self._restore.is_recorded:
             self._record_restore()
-        # An interrupted run may have left a worker that is still rebooting.
-        nodes = running_nodes(self._cluster, self._announced.hetzner.nodes)
-        self._await([node for node in nodes if node.is_worker], self._down_reason)
-        groups = self._groups()
-        for group in groups:
+        self.await_earlier_run()
+        if outdated and len(outdated) < len(self._older_workers()):
+            self._await_pods(unready_before=())
+        size = self._rollout.max_unavailable
+        for start in range(0, len(outdated), size):
+            group = outdated[start : start + size]
             unready_before = self._unready_pods()
             self._await(group, self._reboot_if_outdated)
             self._await(group, self._absence_reason)
             yield [worker.name for worker in group]
-            if group is not groups[-1]:
+            if outdated[-1] not in group:
                 self._await_pods(unready_before)
+
+    def await_earlier_run(self) -> None:
+        """Wait for the workers that an interrupted or failed run may have rebooted."""
+        self._await(self._older_workers(), self._down_reason)
+
+    def _older_workers(self) -> list[RunningNode]:
+        workers = (node for node in self._announced.running_nodes if node.is_worker)
+        return [worker for worker in workers if not worker.is_newer_than(self._restore)]
 
     def _record_restore(self) -> None:
         """Let the next run tell which workers this one has rebooted."""
         servers = self._announced.with_current_hetzner().hetzner.nodes
         names = {endpoint.name for endpoint in self._cluster.control_planes} & servers.keys()
         write_label([servers[name] for name in sorted(names)], self._restore.time)
-
-    def _groups(self) -> list[list[RunningNode]]:
-        """New Nodes come last, because they need controllers that may run on the other workers."""
-        registered = {node.name for node in self._api.list_nodes()}
-        workers = list(self._announced.outdated_workers.values())
-        workers.sort(key=lambda worker: worker.name not in registered)
-        size = self._rollout.max_unavailable
-        return [workers[start : start + size] for start in range(0, len(workers), size)]
 
     def _reboot_if_outdated(self, worker: RunningNode) -> None:
         machine = worker.talos(self._talosctl, self._cluster)
@@ -151,8 +152,8 @@ class Reboots:
                 try:
                     text = reason_of(worker)
                 except TalosError as error:
-                    text = f"does not answer: {error}" if self._is_running(worker) else None
-                if text:
+                    text = f"does not answer: {error}"
+                if text and self._is_running(worker):
                     reasons[worker.name] = text
                 else:
                     del reasons[worker.name]
@@ -181,10 +182,10 @@ class Reboots:
         pods = (pod for pod in self._api.items("/api/v1/pods") if not is_finished(pod))
         return {uid_of(pod): qualified_name(pod) for pod in pods if not is_serving(pod)}
 
-    def _await_pods(self, unready_before: dict[str, str]) -> None:
+    def _await_pods(self, unready_before: Collection[str]) -> None:
         def reason() -> str | None:
             unready = self._unready_pods()
-            names = sorted(unready[uid] for uid in unready.keys() - unready_before.keys())
+            names = sorted(unready[uid] for uid in unready.keys() - unready_before)
             return f"{listed(names, 3)} not Ready" if names else None
 
         silence = (ApiUnavailableError,)
@@ -197,7 +198,14 @@ class Reboots:
 def _failure(worker: RunningNode, reason: str, timeout: float) -> Finding:
     return Finding(
         worker.name,
-        f"stops the reboots, because after {timeout:.0f} s it {reason}",
-        f"if it hangs, run `hcloud server reset {worker.server.id}`. To continue without it, run "
-        f"`hcloud server poweroff {worker.server.id}`. Then run this command again",
+        f"is not back after {timeout:.0f} s, so no further worker reboots ({reason})",
+        f"if it hangs, run `hcloud server reset {worker.server.id}`. {skip_advice(worker)}. Then "
+        "run this command again",
+    )
+
+
+def skip_advice(worker: RunningNode) -> str:
+    return (
+        f"To continue without it, run `hcloud server shutdown {worker.server.id}`, or "
+        f"`hcloud server poweroff {worker.server.id}` if that has no effect"
     )

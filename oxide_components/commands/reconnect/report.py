@@ -7,8 +7,9 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
+from oxide_components.commands.findings.mismatches.workers import PAGE as WORKERS_PAGE
 from oxide_components.commands.report_blocks import Block, Line, Table
-from oxide_components.commands.survey.outdated_workers import Restore
+from oxide_components.commands.survey.outdated_workers import Restore, is_refresh_due
 from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
 from oxide_components.commands.volumes.bindings import has_generated_name
 from oxide_components.commands.volumes.comparison import Comparison, claim_of
@@ -17,8 +18,8 @@ from oxide_components.commands.volumes.unbound import saved_claim, unbound_volum
 from oxide_components.common.formats.paths import value_at
 
 from .decision import Binding, next_action
-from .nodes import orphaned_nodes, unregistered_nodes
-from .reboots import Rollout
+from .nodes import foreign_nodes, orphaned_nodes, unregistered_nodes
+from .reboots import Rollout, skip_advice
 
 
 def volume_plan(comparison: Comparison, bindings: Mapping[str, Binding]) -> Iterator[Block]:
@@ -40,8 +41,7 @@ def node_plan(comparison: Comparison) -> Iterator[Block]:
         yield Line(
             f"This deletes these Nodes and their pods, because their servers are gone: {_all(names)}."
         )
-    unregistered = [node.name for node in unregistered_nodes(comparison)]
-    if names := [name for name in unregistered if name not in comparison.outdated_workers]:
+    if names := [node.name for node in unregistered_nodes(comparison)]:
         yield Line(f"This restarts the kubelets that have to register again: {_all(names)}.")
     if comparison.restore and comparison.outdated_workers:
         yield from _reboot_plan(comparison, comparison.restore)
@@ -55,14 +55,31 @@ def _reboot_plan(comparison: Comparison, restore: Restore) -> Iterator[Line]:
     count = Rollout.of(comparison.cluster).max_unavailable
     yield Line(
         f"This reboots these workers, {count} at a time, because {reason}: {_all(list(workers))}. "
-        "They are not drained, so their pods are interrupted, regardless of PDBs."
+        "They are not drained, so their pods are interrupted, regardless of PDBs. Pods without a "
+        "controller do not come back."
     )
     for worker in workers.values():
         if worker.error:
-            yield Line(
-                f"{worker.name} does not answer, and the reboots wait for it. To continue without "
-                f"it, run `hcloud server poweroff {worker.server.id}`."
-            )
+            wait = f"{worker.name} does not answer, and the reboots wait for it"
+            yield Line(f"{wait}. {skip_advice(worker)}.")
+
+
+def unchecked_lines(comparison: Comparison) -> Iterator[Line]:
+    """Name what `--after-restore` cannot know."""
+    restore = comparison.restore
+    if (
+        restore
+        and restore.is_recorded
+        and not is_refresh_due(comparison.cluster, comparison.hetzner.nodes)
+    ):
+        yield Line(
+            f"The stack was refreshed after {restore}, which is the last one on record. If you "
+            f"have restored etcd again since, record that first ({WORKERS_PAGE})."
+        )
+    if names := foreign_nodes(comparison):
+        yield Line(
+            f"These Nodes are not the cluster's servers, so reboot them yourself: {_all(names)}."
+        )
 
 
 def _all(names: Sequence[str]) -> str:

@@ -5,7 +5,8 @@ Talos restores etcd without raising its revision. A watch that survives the rest
 and no error, so the kubelet and the pods of such a worker act on outdated objects.
 """
 
-from collections.abc import Iterator, Mapping
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
@@ -14,14 +15,17 @@ from typing import Final
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.common.facts import naming
+from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap.restore_label import restore_numbers, restore_time
 
 from .cluster import THOROUGH_TIMEOUT
 from .deadlines import TimedTalosctl
 
 _PARALLEL_REQUESTS: Final = 16
+_ROLES: Final = (naming.ROLE_CONTROL_PLANE, naming.ROLE_WORKER)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,6 +33,10 @@ class Restore:
     time: datetime
     is_recorded: bool = True
     """If not, `time` is the present, so that every worker is outdated."""
+
+    @classmethod
+    def unrecorded(cls) -> "Restore":
+        return cls(time=datetime.now(UTC).replace(microsecond=0), is_recorded=False)
 
     def __str__(self) -> str:
         return (
@@ -44,6 +52,9 @@ class RunningNode:
     is_worker: bool
     error: str | None = None
     """Why the time of its boot is unknown."""
+
+    def is_newer_than(self, restore: Restore) -> bool:
+        return self.server.created is not None and self.server.created > restore.time
 
     def talos(self, talosctl: Talosctl, cluster: RecordedCluster) -> TalosNode:
         return TalosNode(talosctl, self.name, self.address, cluster.control_planes)
@@ -62,16 +73,17 @@ def last_restore(
     """Return None if nothing shows a restore. `is_restored` is the user's word for one."""
     numbers = restore_numbers(servers.values())
     if not restore_time(numbers) and (is_restored or is_refresh_due(cluster, servers)):
-        return Restore(time=datetime.now(UTC).replace(microsecond=0), is_recorded=False)
+        return Restore.unrecorded()
     # A refresh copies the label into the state, where it outlasts the control planes' servers.
     numbers += [gate.get("refreshed_restores") or 0 for gate in cluster.results("ApiGate")]
-    time = restore_time(numbers)
-    return Restore(time=time) if time else None
+    restored_at = restore_time(numbers)
+    return Restore(time=restored_at) if restored_at else None
 
 
 def running_nodes(
-    cluster: RecordedCluster, servers: Mapping[str, BoundServer]
+    cluster: RecordedCluster, servers: Mapping[str, BoundServer], registered: Collection[str]
 ) -> Iterator[RunningNode]:
+    """`registered` are the names of the Nodes. A bastion can also have the cluster's label."""
     control_planes = {endpoint.name for endpoint in cluster.control_planes}
     recorded = {node.name: node.private_address for node in cluster.nodes}
     networks = {
@@ -80,34 +92,38 @@ def running_nodes(
         for link in servers[name].private_net
     }
     for name, server in servers.items():
-        linked = (link.ip for link in server.private_net if link.network.id in networks)
-        address = next(linked, None) or recorded.get(name) or name
-        if server.status != "off":
-            is_worker = name not in control_planes
-            yield RunningNode(name=name, server=server, address=address, is_worker=is_worker)
+        role = server.labels.get(naming.LABEL_ROLE)
+        is_labelled = role in _ROLES or naming.NODE_GROUP_LABEL in server.labels
+        is_node = is_labelled or name in cluster.server_ids or name in registered
+        if is_node and server.status != "off":
+            linked = (link.ip for link in server.private_net if link.network.id in networks)
+            yield RunningNode(
+                name=name,
+                server=server,
+                address=next(linked, None) or recorded.get(name) or name,
+                is_worker=name not in control_planes and role != naming.ROLE_CONTROL_PLANE,
+            )
 
 
 def outdated_workers(
-    cluster: RecordedCluster, servers: Mapping[str, BoundServer], restore: Restore | None
+    cluster: RecordedCluster, nodes: Iterable[RunningNode], restore: Restore
 ) -> dict[str, RunningNode]:
     """Return them by name, with those whose boot is unknown."""
-    if restore is None:
-        return {}
 
     def if_outdated(worker: RunningNode) -> RunningNode | None:
         try:
-            return None if has_booted_since(worker.talos(talosctl, cluster), restore) else worker
-        except TalosError as error:
-            is_new = worker.server.created is not None and worker.server.created > restore.time
-            return None if is_new else replace(worker, error=str(error))
+            with TimedTalosctl(talosconfig, deadline - time.monotonic()) as talosctl:
+                machine = worker.talos(talosctl, cluster)
+                return None if has_booted_since(machine, restore) else worker
+        except OxideError as error:
+            return None if worker.is_newer_than(restore) else replace(worker, error=str(error))
 
-    workers = [node for node in running_nodes(cluster, servers) if node.is_worker]
+    workers = [node for node in nodes if node.is_worker]
     if not restore.is_recorded:
         return {worker.name: worker for worker in workers}
-    with (
-        TimedTalosctl(cluster.outputs["talosconfig"], 6 * THOROUGH_TIMEOUT) as talosctl,
-        ThreadPoolExecutor(_PARALLEL_REQUESTS) as threads,
-    ):
+    talosconfig = cluster.outputs["talosconfig"]
+    deadline = time.monotonic() + 6 * THOROUGH_TIMEOUT
+    with ThreadPoolExecutor(_PARALLEL_REQUESTS) as threads:
         return {worker.name: worker for worker in threads.map(if_outdated, workers) if worker}
 
 

@@ -22,6 +22,7 @@ from oxide_components.commands.survey.outdated_workers import (
     is_refresh_due,
     last_restore,
     outdated_workers,
+    running_nodes,
 )
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
@@ -57,7 +58,11 @@ class Comparison:
         hetzner = _hetzner_inventory(cluster)
         restore = last_restore(cluster, hetzner.nodes, is_restored=assumptions.is_restored)
         # Ask Talos first, so that Kubernetes' objects are the more recent.
-        outdated = outdated_workers(cluster, hetzner.nodes, restore)
+        outdated = {}
+        if restore:
+            registered = {node.name for node in api.list_nodes()}
+            nodes = running_nodes(cluster, hetzner.nodes, registered)
+            outdated = outdated_workers(cluster, nodes, restore)
         return cls(
             cluster=cluster,
             network=load(ClusterNetwork, cluster.inputs("CloudCleanup")[0]),
@@ -87,6 +92,10 @@ class Comparison:
             name: worker for name, worker in self.outdated_workers.items() if name not in names
         }
         return replace(self, outdated_workers=remaining)
+
+    @cached_property
+    def running_nodes(self) -> list[RunningNode]:
+        return list(running_nodes(self.cluster, self.hetzner.nodes, self.kubernetes.nodes))
 
     @cached_property
     def node_names(self) -> dict[int, str]:

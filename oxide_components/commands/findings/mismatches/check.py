@@ -7,7 +7,11 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.survey.deadlines import TimedApi
-from oxide_components.commands.survey.outdated_workers import last_restore, outdated_workers
+from oxide_components.commands.survey.outdated_workers import (
+    last_restore,
+    outdated_workers,
+    running_nodes,
+)
 from oxide_components.commands.volumes.comparison import Comparison, can_compare
 from oxide_components.commands.volumes.unbound import unattributed_volumes, unbound_volumes
 from oxide_components.errors import OxideError
@@ -69,7 +73,11 @@ def _only_worker_findings(survey: Survey) -> list[Finding]:
     if not (survey.servers and survey.ready_api_servers):
         return []
     restore = last_restore(survey.cluster, survey.servers.by_node)
-    workers = outdated_workers(survey.cluster, survey.servers.by_node, restore)
+    if restore is None:
+        return []
+    registered = {node.name for node in survey.nodes if node.observed.node}
+    nodes = running_nodes(survey.cluster, survey.servers.by_node, registered)
+    workers = outdated_workers(survey.cluster, nodes, restore)
     return list(worker_findings(workers.values(), restore, can_reconnect=False))
 
 

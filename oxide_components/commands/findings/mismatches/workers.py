@@ -15,14 +15,16 @@ def worker_findings(
     if restore is None:
         return
     for worker in workers:
-        step = f"run `oxide reconnect --after-restore`, which reboots it ({PAGE})"
+        step = "run `oxide reconnect --after-restore`, which reboots it"
         if not can_reconnect:
-            step = f"run `talosctl -n {worker.address} reboot`, for one worker at a time ({PAGE})"
+            step = (
+                f"run `talosctl -n {worker.address} reboot`, for one worker at a time, and finally "
+                "`pulumi up --refresh`"
+            )
+        step += f" ({PAGE})"
         if worker.error:
             problem = f"may not have booted since {restore}, and does not answer: {worker.error}"
-            reset = f"hcloud server reset {worker.server.id}"
-            step = f"check again. If it stays unreachable, run `{reset}` ({PAGE})"
-            yield Finding(worker.name, problem, step, Severity.UNKNOWN)
+            yield Finding(worker.name, problem, f"check again ({PAGE})", Severity.UNKNOWN)
         elif restore.is_recorded:
             problem = f"has not booted since {restore}, so its kubelet and pods miss changes"
             yield Finding(worker.name, problem, step)

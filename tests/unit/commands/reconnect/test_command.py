@@ -188,7 +188,7 @@ def test_a_kubelet_that_does_not_register_again_is_reported(demo, reconnect):
     result = reconnect("--after-restore", "--yes")
 
     assert result.code == 1
-    assert "demo-cp-2 has not joined the cluster" in result.output
+    assert "demo-cp-2: has not joined the cluster" in result.output
 
 
 def test_a_node_that_the_plan_has_not_named_is_not_deleted(demo, reconnect, monkeypatch):

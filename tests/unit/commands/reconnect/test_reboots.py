@@ -2,6 +2,7 @@
 
 import re
 import threading
+from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -15,7 +16,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from tests.support.hetzner_steps import talos
 from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
-from tests.support.stored_objects import LEASES
+from tests.support.stored_objects import LEASES, NODES
 from tests.support.surveyed_cluster import NOT_READY
 
 FLAG = "`oxide reconnect --after-restore`"
@@ -69,8 +70,16 @@ def test_the_question_names_the_outdated_workers_and_only_those_reboot(demo, sho
     shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
     group = {"cluster": "demo", naming.NODE_GROUP_LABEL: "demo-batch"}
     _add_joined_worker(demo, shop, "demo-batch-a", **group)
-    _add_joined_worker(demo, shop, "demo-team-1", **naming.labels("demo", pool="team", index=1))
+    _add_joined_worker(
+        demo, shop, "demo-team-1", **naming.labels("demo", role="worker", pool="team", index=1)
+    )
     _add_joined_worker(demo, shop, "staging-worker-1", cluster="staging")
+    _add_joined_worker(demo, shop, "bastion", cluster="demo", role="bastion")
+    _add_joined_worker(
+        demo, shop, "demo-cp-4", **naming.labels("demo", role="control-plane", pool="cp", index=4)
+    )
+    _add_joined_worker(demo, shop, "by-hand", cluster="demo")
+    demo.kubernetes.add(NODES, {**deepcopy(demo.node(FIRST)), "metadata": {"name": "by-hand"}})
     demo.add_node("demo-worker-3")
     shop.server("demo-worker-3").power_off().wait_until_finished()
     demo.boot(FIRST)
@@ -79,7 +88,7 @@ def test_the_question_names_the_outdated_workers_and_only_those_reboot(demo, sho
     result = reconnect("--after-restore", typed="yes\n")
 
     assert result.code == 0, result
-    assert demo.reboots == [SECOND, "demo-team-1", "demo-batch-a"]
+    assert demo.reboots == [SECOND, "demo-team-1", "demo-batch-a", "by-hand"]
     assert f"UTC: {', '.join(demo.reboots)}. They are not drained" in _question(result)
     assert "pods are interrupted" in _question(result)
     assert demo.kubernetes.evicted == []
@@ -168,7 +177,7 @@ def test_the_reboots_stop_at_a_worker_that_does_not_return(demo, reconnect, faul
     result = reconnect("--after-restore", "--yes")
 
     assert (result.code, demo.reboots) == (1, [FIRST, SECOND][:rebooted])
-    assert f"{FIRST}: stops the reboots" in result.output
+    assert f"{FIRST}: is not back" in result.output
     assert "3: has not booted" in _text(result.output)
 
 
@@ -230,7 +239,7 @@ def test_the_next_reboot_waits_briefly_for_the_interrupted_pods(
     result = reconnect("--after-restore", "--yes")
 
     assert result.code == 0
-    assert 0 <= times[SECOND] - min(start_time, POD_TIMEOUT) <= 5
+    assert 0 <= times[SECOND] - min(start_time, POD_TIMEOUT) <= 8
     assert ("Requests may fail" in result.errors) == (start_time > POD_TIMEOUT)
     assert clock.now == times[SECOND]
 
@@ -348,3 +357,67 @@ def test_diagnose_reports_outdated_workers_in_a_stack_that_cannot_reconnect(demo
 
     assert findings.keys() == {SECOND}
     assert "`talosctl -n 10.0.0.15 reboot`" in findings[SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_worker_that_the_snapshot_lacks_registers_before_the_first_reboot(
+    demo, reconnect, monkeypatch
+):
+    registered = []
+    del demo.kubernetes.objects[f"{NODES}/{SECOND}"]
+    _after_each_reboot(
+        monkeypatch, lambda _: registered.append(SECOND in demo.kubernetes.named(NODES))
+    )
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert (demo.reboots, registered) == ([FIRST, SECOND], [True, True])
+
+
+def test_a_broken_worker_that_is_newer_than_the_restore_delays_no_reboot(demo, reconnect, clock):
+    demo.record_restore(HOUR)
+    demo.boot(FIRST)
+    demo.node(FIRST)["status"]["conditions"] = NOT_READY
+
+    reconnect("--after-restore", "--yes")
+
+    assert (demo.reboots, clock.now) == ([SECOND], 0)
+
+
+@pytest.mark.usefixtures("restored")
+def test_no_run_succeeds_until_the_last_worker_is_back(demo, reconnect, clock):
+    demo.machine(SECOND)["lacks_kubelet"] = True
+    assert [reconnect("--after-restore", "--yes").code for _ in range(2)] == [1, 1]
+
+    clock.after(30, lambda: demo.machine(SECOND).pop("lacks_kubelet"))
+    assert reconnect("--after-restore").code == 0
+    assert demo.reboots == [FIRST, SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_resumed_run_waits_for_the_pods_of_the_last_reboot(demo, shop, reconnect, clock):
+    demo.boot(FIRST)
+    shop.pod("starting", "none", FIRST)
+    clock.after(40, lambda: demo.kubernetes.objects.pop(f"{SHOP}/pods/starting"))
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert (demo.reboots, 40 <= clock.now < POD_TIMEOUT) == ([SECOND], True)
+
+
+@pytest.mark.parametrize("is_refreshed", [True, False])
+def test_the_flag_names_an_earlier_restore_that_it_relies_on(
+    demo, reconnect, restored, is_refreshed
+):
+    demo.boot(FIRST, SECOND)
+    if is_refreshed:
+        demo.resource("ApiGate", "api")["outputs"]["refreshed_restores"] = restored
+
+    assert ("restored etcd again" in _text(reconnect("--after-restore").output)) == is_refreshed
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_node_outside_hetzner_is_named_for_a_manual_reboot(demo, reconnect):
+    demo.kubernetes.add(
+        NODES, {"metadata": {"name": "dedicated"}, "spec": {"providerID": "hrobot://1"}}
+    )
+
+    assert "yourself: dedicated." in _question(reconnect("--after-restore"))

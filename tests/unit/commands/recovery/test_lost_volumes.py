@@ -1,5 +1,7 @@
 """`oxide recover` does not refresh Kubernetes objects while that would create empty volumes."""
 
+import shutil
+
 import pytest
 
 from oxide_components.commands.recovery import recover
@@ -44,3 +46,14 @@ def test_a_lost_load_balancer_limits_the_refresh_only_after_a_restore(demo, is_r
     commands = reconnect_commands(pulumi, exported(pulumi))
 
     assert commands == ["`oxide reconnect --after-restore`"] * is_restored
+
+
+def test_a_lost_volume_limits_the_refresh_without_talosctl(demo, monkeypatch):
+    Shop(demo).volume(on=FIRST)
+    demo.record_restore()
+    demo.status()
+    pulumi = PulumiCli(None)
+    which = shutil.which
+    monkeypatch.setattr(shutil, "which", lambda name: None if name == "talosctl" else which(name))
+
+    assert reconnect_commands(pulumi, exported(pulumi)) == ["`oxide reconnect --after-restore`"]
