@@ -91,7 +91,7 @@ def running_nodes(
         for name in control_planes & servers.keys()
         for link in servers[name].private_net
     }
-    for name, server in servers.items():
+    for name, server in sorted(servers.items()):
         role = server.labels.get(naming.LABEL_ROLE)
         is_labelled = role in _ROLES or naming.NODE_GROUP_LABEL in server.labels
         is_node = is_labelled or name in cluster.server_ids or name in registered

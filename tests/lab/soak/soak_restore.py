@@ -433,6 +433,7 @@ def test_a_restore_of_the_last_release_is_finished_once_and_for_all(new_stack):
     reader = Reader(stack)
     use_release(stack.project)
     stack.up()
+    assert len(stack.ready_nodes()) == 6
     take_snapshot(stack)
     _restore(reader)
     assert RECONNECTED in reader.reconnect()

@@ -88,7 +88,7 @@ def test_the_question_names_the_outdated_workers_and_only_those_reboot(demo, sho
     result = reconnect("--after-restore", typed="yes\n")
 
     assert result.code == 0, result
-    assert demo.reboots == [SECOND, "demo-team-1", "demo-batch-a", "by-hand"]
+    assert demo.reboots == ["by-hand", "demo-batch-a", "demo-team-1", SECOND]
     assert f"UTC: {', '.join(demo.reboots)}. They are not drained" in _question(result)
     assert "pods are interrupted" in _question(result)
     assert demo.kubernetes.evicted == []
