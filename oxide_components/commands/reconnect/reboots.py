@@ -4,7 +4,7 @@ Reboots the workers that have not booted since the restore.
 It does not drain them: their kubelets would see no eviction, and their operators no cordon.
 """
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Sized
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
@@ -12,9 +12,7 @@ from typing import Final
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.drain import is_finished, uid_of
-from oxide_components.clients.kubernetes.objects import not_ready_reason, qualified_name
-from oxide_components.clients.kubernetes.services import is_serving
+from oxide_components.clients.kubernetes.objects import not_ready_reason
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
@@ -29,15 +27,13 @@ from oxide_components.common.facts.naming import LABEL_RESTORE
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,
-    log_warning,
     wait_until,
 )
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.bootstrap.restore_label import write_label
 from oxide_components.provider.nodes.inputs import ChangeInputs
 
-POD_TIMEOUT: Final = 120.0
-"""Seconds for the interrupted pods to become Ready before the next reboot."""
+from . import traffic
 
 _POLL_INTERVAL: Final = 8.0
 """Each poll sends Hetzner one request for each worker that is not back."""
@@ -57,6 +53,9 @@ class Rollout:
             max_unavailable=int(roster.get("max_unavailable") or ChangeInputs.max_unavailable),
             node_timeout=roster.get("node_timeout") or ChangeInputs.node_timeout,
         )
+
+    def takes_turns(self, workers: Sized) -> bool:
+        return len(workers) > self.max_unavailable
 
 
 def check_clock(comparison: Comparison) -> None:
@@ -90,17 +89,19 @@ class Reboots:
         if outdated and not self._restore.is_recorded:
             self._record_restore()
         self.await_earlier_run()
+        if self._rollout.takes_turns(outdated):
+            machines = [worker.talos(self._talosctl, self._cluster) for worker in outdated]
+            traffic.renew_watches(self._api, machines)
         if outdated and len(outdated) < len(self._older_workers()):
-            self._await_pods(unready_before=())
+            traffic.await_pods(self._api)
         size = self._rollout.max_unavailable
         for start in range(0, len(outdated), size):
             group = outdated[start : start + size]
-            unready_before = self._unready_pods()
+            unready_before = traffic.unready_pods(self._api)
             self._await(group, self._reboot_if_outdated)
             self._await(group, self._absence_reason)
             yield [worker.name for worker in group]
-            if outdated[-1] not in group:
-                self._await_pods(unready_before)
+            traffic.await_pods(self._api, unready_before)
 
     def await_earlier_run(self) -> None:
         """Wait for the workers that an interrupted or failed run may have rebooted."""
@@ -176,23 +177,6 @@ class Reboots:
         except hetzner_api.HetznerError:
             return True
         return server is not None and server.status != "off"
-
-    def _unready_pods(self) -> dict[str, str]:
-        """Return the name of each pod by its UID."""
-        pods = (pod for pod in self._api.items("/api/v1/pods") if not is_finished(pod))
-        return {uid_of(pod): qualified_name(pod) for pod in pods if not is_serving(pod)}
-
-    def _await_pods(self, unready_before: Collection[str]) -> None:
-        def reason() -> str | None:
-            unready = self._unready_pods()
-            names = sorted(unready[uid] for uid in unready.keys() - unready_before)
-            return f"{listed(names, 3)} not Ready" if names else None
-
-        silence = (ApiUnavailableError,)
-        try:
-            wait_until("the pods", None, POD_TIMEOUT, reason, _POLL_INTERVAL, silence=silence)
-        except WaitTimeoutError as error:
-            log_warning(None, f"{error}. Requests may fail during the next reboot")
 
 
 def _failure(worker: RunningNode, reason: str, timeout: float) -> Finding:

@@ -52,12 +52,15 @@ def _reboot_plan(comparison: Comparison, restore: Restore) -> Iterator[Line]:
     reason = f"they have not booted since {restore}"
     if not restore.is_recorded:
         reason = "the time of the restore is not recorded, so all workers count as out of date"
-    count = Rollout.of(comparison.cluster).max_unavailable
+    rollout = Rollout.of(comparison.cluster)
+    count = rollout.max_unavailable
     yield Line(
         f"This reboots these workers, {count} at a time, because {reason}: {_all(list(workers))}. "
         "They are not drained, so their pods are interrupted, regardless of PDBs. Pods without a "
         "controller do not come back."
     )
+    if rollout.takes_turns(workers):
+        yield Line("Their kubelets and Cilium restart first, so that fewer requests fail.")
     for worker in workers.values():
         if worker.error:
             wait = f"{worker.name} does not answer, and the reboots wait for it"

@@ -264,7 +264,8 @@ def _controllers_know(stack: Stack, service: str) -> bool:
 
 
 def _runs_newer_pod(stack: Stack) -> bool:
-    containers = stack.talosctl("-n", "10.0.1.1", "containers", "-k")
+    address = stack.cloud.servers.get_by_name("real-worker-1").private_net[0].ip
+    containers = stack.talosctl("-n", address, "containers", "-k")
     return bool(re.search("default/newer.*RUNNING", containers))
 
 

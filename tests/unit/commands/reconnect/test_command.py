@@ -17,7 +17,7 @@ from tests.support.stored_objects import LEASES, NODES
 from tests.support.surveyed_cluster import NOT_READY
 
 RESTART = "service kubelet restart"
-CHANGES = 19
+CHANGES = 21
 """The requests of `_aged_snapshot` that change something: with the labels, and the reboots."""
 
 

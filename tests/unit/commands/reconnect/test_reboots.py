@@ -11,7 +11,7 @@ from hcloud.server_types import ServerType
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.commands.reconnect.reboots import POD_TIMEOUT
+from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from tests.support.hetzner_steps import talos
@@ -132,6 +132,7 @@ def test_a_finished_restore_is_left_alone(demo, reconnect, is_labelled):
     first = reconnect("--after-restore", typed="yes\n")
     assert ("all workers count as out of date" in _question(first)) != is_labelled
     assert (first.code, demo.reboots) == (0, [FIRST, SECOND])
+    demo.kubernetes.writes.clear()
 
     assert reconnect("--after-restore").code == 0
     assert reconnect("--yes").code == 0
@@ -240,8 +241,7 @@ def test_the_next_reboot_waits_briefly_for_the_interrupted_pods(
 
     assert result.code == 0
     assert 0 <= times[SECOND] - min(start_time, POD_TIMEOUT) <= 8
-    assert ("Requests may fail" in result.errors) == (start_time > POD_TIMEOUT)
-    assert clock.now == times[SECOND]
+    assert ("requests may fail" in result.errors) == (start_time > POD_TIMEOUT)
 
 
 @pytest.mark.usefixtures("restored")
@@ -274,7 +274,7 @@ def test_a_worker_that_has_not_rebooted_keeps_its_volume(demo, shop, reconnect, 
 
     assert reconnect("--after-restore", "--yes").code == 1
     assert shop.holder_of(moved) == SECOND
-    assert demo.kubernetes.writes == [("POST", PVS)]
+    assert (demo.kubernetes.paths_of("POST"), demo.kubernetes.paths_of("DELETE")) == ([PVS], [])
     assert detached.name in demo.kubernetes.named(PVS)
 
 
@@ -421,3 +421,28 @@ def test_a_node_outside_hetzner_is_named_for_a_manual_reboot(demo, reconnect):
     )
 
     assert "yourself: dedicated." in _question(reconnect("--after-restore"))
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize(("limit", "restarts"), [(1, 2), (2, 0)])
+def test_kubelets_and_cilium_restart_first_if_the_workers_take_turns(
+    demo, reconnect, limit, restarts
+):
+    demo.roster["max_unavailable"] = limit
+
+    result = reconnect("--after-restore", typed="yes\n")
+
+    changes = [call.split()[0] for call in demo.talos_calls if re.match("reboot|service", call)]
+    assert changes == ["service"] * restarts + ["reboot"] * 2
+    assert len(demo.kubernetes.paths_of("PATCH")) == restarts
+    assert ("Cilium restart" in _question(result)) == bool(restarts)
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_refused_restart_of_cilium_stops_no_reboot(demo, reconnect):
+    demo.kubernetes.write_failure = (500, {"message": "failed calling webhook"})
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, demo.reboots) == (0, [FIRST, SECOND])
+    assert "warning: Cilium was not restarted" in result.errors
