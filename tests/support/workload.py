@@ -1,6 +1,6 @@
 """An application's pods, with its controller, scheduler and PDB, for `ServedCluster`."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import count
 from math import inf
 
@@ -15,6 +15,8 @@ CRASHING = "crashing"
 BROKEN = "broken"
 """Like `CRASHING`, but its replacements crash too."""
 
+CRASH_LOOP = {"restartCount": 3, "state": {"waiting": {"reason": "CrashLoopBackOff"}}}
+
 
 @dataclass
 class Workload:
@@ -25,6 +27,10 @@ class Workload:
     """The `externalTrafficPolicy` of its load balancer, if it has one."""
     states: tuple[str, ...] = ()
     """The states of the first replicas. The others are Ready."""
+    failure: dict = field(default_factory=CRASH_LOOP.copy)
+    """The status of a crashing or broken replica's container."""
+    failure_seconds: float = 40
+    """How long a broken replica runs until it has that status."""
     start_seconds: float = 20
     stop_seconds: float = 0
     kind: str = "ReplicaSet"
@@ -50,6 +56,7 @@ class Replica:
     raw: dict
     index: int
     ready_at: float = inf
+    fails_at: float = inf
     gone_at: float = inf
     is_replaced: bool = False
 
@@ -80,6 +87,7 @@ class Controller:
             self._bind(replica, node, age)
             if state != STARTING:
                 replica.ready_at = 0 if state == READY else inf
+                replica.fails_at = inf if state == READY else 0
         self.reconcile()
 
     def refusal(self, pod):
@@ -114,6 +122,9 @@ class Controller:
             if replica.ready_at <= now:
                 replica.ready_at = inf
                 replica.raw["status"] = self._status("True")
+            if replica.fails_at <= now:
+                container = {"name": "app", "ready": False, **self.workload.failure}
+                replica.raw["status"]["containerStatuses"] = [container]
         if self.workload.primary:
             self._elect_primary()
 
@@ -159,7 +170,9 @@ class Controller:
     def _bind(self, replica, node, age=0):
         replica.raw["spec"]["nodeName"] = node
         replica.raw["status"] = self._status("False", age)
-        if self._states.get(replica.index) != BROKEN:
+        if self._states.get(replica.index) == BROKEN:
+            replica.fails_at = self._cluster.clock.now + self.workload.failure_seconds
+        else:
             replica.ready_at = self._cluster.clock.now + self.workload.start_seconds
 
     def _status(self, readiness, age=0):

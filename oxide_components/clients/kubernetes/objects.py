@@ -159,6 +159,12 @@ def ready_condition(resource: Mapping[str, Any]) -> Mapping[str, Any]:
     return next((condition for condition in conditions if condition.get("type") == "Ready"), {})
 
 
+def readiness_changed_at(pod: Mapping[str, Any]) -> datetime:
+    """Return when the pod's Ready condition last changed, or else when the pod was created."""
+    changed = ready_condition(pod).get("lastTransitionTime")
+    return datetime.fromisoformat(changed or pod["metadata"]["creationTimestamp"])
+
+
 def ephemeral_claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
     """Return the namespace and name of each PVC that Kubernetes creates and deletes with a pod."""
     return {

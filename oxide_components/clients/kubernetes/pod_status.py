@@ -6,7 +6,7 @@ from datetime import datetime
 from textwrap import shorten
 from typing import Any, Final
 
-from .objects import ready_condition
+from .objects import readiness_changed_at, ready_condition
 from .scheduling import HOST, demands, selector_terms
 
 _STARTING: Final = ("ContainerCreating", "PodInitializing")
@@ -21,6 +21,11 @@ SETTLING_TIME: Final = 20.0
 
 RECOVERY_TIME: Final = 60.0
 """Seconds that a pod must stay Ready after a crash."""
+
+_HOPELESS_RESTARTS: Final = 3
+
+_RETRY_TIME: Final = 60.0
+"""Seconds in which the kubelet tries several times to pull an image or start a container."""
 
 _PREAMBLE: Final = re.compile(r"^.*?(nodes are available|is forbidden|denied (the )?request): ")
 
@@ -90,6 +95,17 @@ class PodStatus:
         return self.state in _FAILED_PULLS
 
     @property
+    def keeps_failing(self) -> bool:
+        """Whether a container is down after several attempts to start it."""
+        restarts = [
+            container["restartCount"] for container in self._suspects if _is_down(container)
+        ]
+        if not restarts:
+            return False
+        unready_for = (self._now - readiness_changed_at(self.raw)).total_seconds()
+        return max(restarts) >= _HOPELESS_RESTARTS or unready_for >= _RETRY_TIME
+
+    @property
     def failure(self) -> str | None:
         """The failure of a pod that is not working. None if it may only be slow."""
         if self.has_ended:
@@ -138,6 +154,12 @@ def _has_crashed(container: Mapping[str, Any]) -> bool:
     """A container that ended with its node's reboot has exited normally, or for no known reason."""
     end = _last_end(container)
     return bool(end.get("exitCode")) and end.get("reason") != "Unknown"
+
+
+def _is_down(container: Mapping[str, Any]) -> bool:
+    """The reason is Unknown if the container has ended with its node's reboot."""
+    state = container["state"].get("waiting") or container["state"].get("terminated") or {}
+    return state.get("reason") not in (None, "Unknown", *_STARTING)
 
 
 def _failure(container: Mapping[str, Any]) -> str | None:

@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 from .api import KubernetesApi
 from .drain import is_finished
-from .objects import qualified_name, ready_condition
+from .objects import qualified_name, readiness_changed_at, ready_condition
 from .scheduling import Pod
 
 _LONGEST_START: Final = timedelta(minutes=2)
@@ -57,9 +57,8 @@ def is_serving(pod: Pod) -> bool:
 
 def is_coming(pod: Pod, now: datetime) -> bool:
     """Return whether the replica is Ready, terminating or starting, and not long broken."""
-    since = ready_condition(pod).get("lastTransitionTime") or pod["metadata"]["creationTimestamp"]
     limit = _LONGEST_PENDING if pod["status"].get("phase") == "Pending" else _LONGEST_START
-    return is_serving(pod) or _is_terminating(pod) or now - datetime.fromisoformat(since) < limit
+    return is_serving(pod) or _is_terminating(pod) or now - readiness_changed_at(pod) < limit
 
 
 def _is_terminating(pod: Pod) -> bool:

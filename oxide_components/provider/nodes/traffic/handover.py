@@ -77,10 +77,13 @@ class TrafficHandover:
 
     def evict_last_local_pods(self) -> bool:
         """Return whether the node's exclusion from the load balancers would now cut off no pod."""
-        timeout = min(STEP_TIMEOUT, max(0, self._deadline - time.monotonic()))
-        awaited = f"the last pods to leave {self._name}"
+        if not self._targets:
+            return True
+        timeout = min(STEP_TIMEOUT, self._deadline - time.monotonic())
         reason = partial(self.pods.evict_last_local_pods, self._serving_nodes)
-        return not self._targets or self._wait(awaited, timeout, reason)
+        if timeout < 1:
+            return self._try_once(reason)
+        return self._wait(f"the last pods to leave {self._name}", timeout, reason)
 
     def await_target_removal(self) -> None:
         if self._targets:
@@ -117,6 +120,15 @@ class TrafficHandover:
             self._warn(error)
             return False
         return True
+
+    def _try_once(self, reason: Callable[[], str | None]) -> bool:
+        try:
+            obstacle = reason()
+        except ApiUnavailableError as error:
+            obstacle = str(error)
+        if obstacle:
+            self._warn(obstacle)
+        return not obstacle
 
     def _warn(self, error: Exception | str) -> None:
         text = f"Requests may fail while {self._name} is drained: {error}. See {_PAGE}"

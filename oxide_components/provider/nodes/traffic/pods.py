@@ -6,6 +6,7 @@ from functools import cached_property
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import evict_pod, uid_of
 from oxide_components.clients.kubernetes.objects import claims_of, qualified_name
+from oxide_components.clients.kubernetes.pod_status import PodStatus
 from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.kubernetes.services import Service, is_coming, is_serving, node_of
 from oxide_components.errors import listed
@@ -39,9 +40,13 @@ class ServicePods:
         for service, pods in self._exposed.items():
             if _share_a_disk(self._api, pods):
                 continue
-            has_spare = self._evict_spare(pods) or any(map(service.selects, self.evicted))
+            is_held = self._evict_spare(pods)
+            has_spare = is_held or any(map(service.selects, self.evicted))
             others = [pod for pod in pods if uid_of(pod) not in self._leaving]
-            if has_spare or any(is_coming(pod, self._api.now()) for pod in others):
+            is_complete = not is_held and len(pods) >= self._replicated[service]
+            if is_complete and others and all(map(self._keeps_failing, others)):
+                self._awaited.discard(service)
+            elif has_spare or any(is_coming(pod, self._api.now()) for pod in others):
                 self._awaited.add(service)
         return _no_successor_reason(self._awaited)
 
@@ -63,12 +68,19 @@ class ServicePods:
         return f"pod {listed(held)} keeps the node in all load balancers" if held else None
 
     @cached_property
-    def _replicated(self) -> list[Service]:
+    def _replicated(self) -> dict[Service, int]:
         """Count once: after an eviction, a Service for a primary can briefly have two pods."""
-        return [service for service in self._services if len(service.pods(self._api)) > 1]
+        counts = {service: len(service.pods(self._api)) for service in self._services}
+        return {service: count for service, count in counts.items() if count > 1}
+
+    def _keeps_failing(self, pod: Pod) -> bool:
+        """The replacement of a pod that is leaving may work."""
+        status = PodStatus(pod, self._api.now())
+        is_leaving = status.is_terminating or uid_of(pod) in map(uid_of, self.evicted)
+        return status.keeps_failing and not is_leaving
 
     def _exposed_among(
-        self, services: list[Service], nodes: Collection[str]
+        self, services: Iterable[Service], nodes: Collection[str]
     ) -> dict[Service, list[Pod]]:
         exposed = {}
         for service in services:

@@ -15,7 +15,7 @@ from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Placement, placement
 from oxide_components.provider.nodes.traffic.handover import TrafficHandover
 from tests.support.served_cluster import CHECK_SECONDS, ServedCluster, readiness
-from tests.support.workload import CRASHING, PODS, READY, STARTING, Workload
+from tests.support.workload import BROKEN, CRASH_LOOP, CRASHING, PODS, READY, STARTING, Workload
 
 DRAIN_SECONDS = 1
 """The longest duration of a drain without a wait."""
@@ -62,6 +62,11 @@ def _share_a_volume(cluster, mode="ReadWriteOnce"):
     cluster.add("/api/v1/namespaces/default/persistentvolumeclaims", claim)
     for pod in cluster.named(PODS).values():
         pod["spec"]["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+
+
+def _container(state, reason, restarts=0):
+    details = {"reason": reason, "exitCode": 1} if state == "terminated" else {"reason": reason}
+    return {"name": "app", "ready": False, "restartCount": restarts, "state": {state: details}}
 
 
 def _labels(cluster, node):
@@ -405,6 +410,73 @@ def test_replicas_that_cannot_take_over_cause_a_warning_and_no_wait(new_site, wo
     assert NO_READY_POD in warning
 
 
+@pytest.mark.parametrize("kind", ["ReplicaSet", "StatefulSet"])
+@pytest.mark.parametrize(
+    ("failure", "seconds"),
+    [
+        (CRASH_LOOP, 40),
+        (_container("terminated", "Error", restarts=3), 40),
+        (_container("waiting", "CrashLoopBackOff", restarts=1), 60),
+        (_container("waiting", "ImagePullBackOff"), 60),
+        (_container("waiting", "CreateContainerConfigError"), 60),
+    ],
+)
+def test_the_wait_ends_with_a_warning_if_the_replacement_fails_too(
+    new_site, kind, failure, seconds
+):
+    cluster, _ = new_site(policy="", states=(READY, BROKEN), failure=failure, kind=kind)
+
+    assert seconds <= _drain(cluster) < seconds + 5
+    (warning,) = cluster.warnings
+    assert NO_READY_POD in warning
+
+
+def test_the_wait_ends_if_an_init_container_keeps_crashing(new_site):
+    cluster, _ = new_site(pods="12", states=(READY, STARTING), start_seconds=inf)
+    status = cluster.named(PODS)["web-2"]["status"]
+    status["initContainerStatuses"] = [{"ready": False, **CRASH_LOOP}]
+
+    assert _drain(cluster) <= DRAIN_SECONDS
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        _container("waiting", "CrashLoopBackOff", restarts=2),
+        _container("waiting", "ErrImagePull"),
+        # These have restarted long ago, and now start with their node.
+        _container("terminated", "Unknown", restarts=9),
+        _container("waiting", "PodInitializing", restarts=9),
+        {"ready": False, "restartCount": 9, "state": {"running": {}}},
+    ],
+)
+def test_a_pod_that_recovers_from_a_failed_start_is_awaited(new_site, container):
+    cluster, web = new_site(pods="12", states=(READY, STARTING), start_seconds=45)
+    pod = cluster.named(PODS)["web-2"]
+    pod["metadata"]["creationTimestamp"] = cluster.timestamp(3600)
+    pod["status"]["containerStatuses"] = [container]
+
+    _drain(cluster)
+
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
+@pytest.mark.parametrize("delay", ["controller", "PDB"])
+def test_a_late_replacement_is_awaited_although_another_replica_crashes(new_site, delay):
+    cluster, web = new_site(pods="112", policy="", states=(READY, READY, BROKEN))
+    controller = cluster.controllers["web"]
+    if delay == "PDB":
+        cluster.blocked |= dict.fromkeys(["web-1", "web-2"], "the PDB is not up to date")
+        cluster.clock.after(10, cluster.blocked.clear)
+    else:
+        controller.reconcile = lambda: None
+        cluster.clock.after(10, lambda: delattr(controller, "reconcile"))
+
+    _drain(cluster)
+
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
 def test_a_node_that_is_down_does_not_wait(new_site):
     cluster, _ = new_site()
     assert _drain(cluster, is_down=True) <= DRAIN_SECONDS
@@ -456,6 +528,7 @@ def test_all_waits_together_end_within_five_minutes(new_site):
 
     assert 290 <= _drain(cluster) <= 300
     assert len(cluster.warnings) == 3
+    assert "after 0 s" not in str(cluster.warnings)
 
 
 def test_a_broken_cloud_controller_only_delays_the_drain(new_site):
