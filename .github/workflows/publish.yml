@@ -35,7 +35,7 @@ jobs:
         run: |
           .venv/bin/python -m uv tool run twine check --strict dist/*
           test "$(.venv/bin/python -m uv tool run --from dist/*.whl oxide --version)" = "oxide ${GITHUB_REF_NAME#v}"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: wheel
           path: dist/
@@ -49,7 +49,7 @@ jobs:
     permissions:
       id-token: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: wheel
           path: dist/
