@@ -26,6 +26,9 @@ list of images in kubermatic/kubeone, December 2026. Oxide's values are checked 
 chart in hetznercloud/csi-driver of August 2026, which is 2.22.1.
 """
 
+OLDEST_HCLOUD_CSI: Final = "2.21.2"
+"""Older ones can mistake a late device for an empty one. Source: hetznercloud/csi-driver#1381."""
+
 METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
 """
 The default version of the Helm chart metrics-server. Source: charts/metrics-server/Chart.yaml of

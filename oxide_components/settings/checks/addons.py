@@ -7,7 +7,12 @@ from dataclasses import replace
 from itertools import chain
 from typing import Final
 
-from oxide_components.common.facts.versions import OLDEST_HCLOUD_CCM, parse, version_of
+from oxide_components.common.facts.versions import (
+    OLDEST_HCLOUD_CCM,
+    OLDEST_HCLOUD_CSI,
+    parse,
+    version_of,
+)
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.common.formats.translation import translated_patches
@@ -27,6 +32,7 @@ from .manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#][^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
+_CSI_PROBLEMS: Final = "docs/storage.md#known-problems-of-the-csi-driver"
 _SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
 _ADD_NODES: Final = (
     f"set workers to 1 or more, or add a pool without taints, or enable {_SCHEDULING} in a patch"
@@ -41,19 +47,33 @@ def addon_problems(settings: Settings) -> Iterator[Problem]:
             yield from _source_problems(f"addons.{addon.key}", chart)
             yield from _value_problems(f"addons.{addon.key}.values", chart, settings)
     yield from _old_controller_warning(settings)
+    yield from _old_csi_driver_warning(settings)
 
 
 @check
 def _old_controller_warning(settings: Settings) -> Iterator[Problem]:
     chart = settings.addons.cloud_controller
-    # A local chart ignores the version, and the values can select another image.
-    if not chart or os.path.isdir(chart.chart) or value_at(chart.values, "image.tag"):
-        return
-    version = parse(chart.version)
-    if version and version.numbers < version_of(OLDEST_HCLOUD_CCM).numbers:
+    if chart and _runs_older_image(chart, OLDEST_HCLOUD_CCM, "image.tag"):
         reason = "crashes with today's Hetzner API, so it initializes no node and updates no load balancer"
         fix = f"use {OLDEST_HCLOUD_CCM} or newer, or remove the key"
         yield Problem("addons.cloudController.version", chart.version, reason, fix, level=WARNING)
+
+
+@check
+def _old_csi_driver_warning(settings: Settings) -> Iterator[Problem]:
+    chart = settings.addons.csi
+    if chart and _runs_older_image(chart, OLDEST_HCLOUD_CSI, "node.image.hcloudCSIDriver.tag"):
+        reason = "can format a volume that has data, if its device appears late on a node"
+        fix = f"remove the key, or use {OLDEST_HCLOUD_CSI} or newer ({_CSI_PROBLEMS})"
+        yield Problem("addons.csi.version", chart.version, reason, fix, level=WARNING)
+
+
+def _runs_older_image(chart: Chart, oldest: str, tag_path: str) -> bool:
+    # A local chart ignores the version, and the values can select another image.
+    if os.path.isdir(chart.chart) or value_at(chart.values, tag_path):
+        return False
+    version = parse(chart.version)
+    return version is not None and version.numbers < version_of(oldest).numbers
 
 
 @check

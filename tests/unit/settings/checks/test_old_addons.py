@@ -1,0 +1,45 @@
+"""A pinned add-on that crashes or can lose data causes a warning."""
+
+import json
+
+import pytest
+
+from oxide_components.settings.cluster_config import ClusterConfig
+
+
+@pytest.mark.parametrize(
+    ("chart", "warns"),
+    [
+        ({"version": "1.30.0"}, True),
+        ({"version": "1.9.2"}, True),
+        ({"version": "1.30.1"}, False),
+        ({"version": "1.30.0", "values": {"image": {"tag": "v1.39.2"}}}, False),
+        ({"version": "1.30.0", "chart": "./lab/charts/hcloud-cloud-controller-manager"}, False),
+    ],
+)
+def test_only_a_version_that_crashes_causes_a_warning(chart, warns):
+    config = ClusterConfig.parse({"addons": json.dumps({"cloudController": chart})})
+
+    assert ("addons.cloudController.version" in str(config.warnings)) == warns
+
+
+def _node_image(tag):
+    return {"node": {"image": {"hcloudCSIDriver": {"tag": tag}}}}
+
+
+@pytest.mark.parametrize(
+    ("chart", "warns"),
+    [
+        ({"version": "2.21.1"}, True),
+        ({"version": "v2.19.0"}, True),
+        ({"version": "2.9.0"}, True),
+        ({"version": "2.21.2"}, False),
+        (True, False),
+        ({"version": "2.19.0", "values": _node_image("v2.24.3")}, False),
+        ({"version": "2.19.0", "chart": "./lab/charts/hcloud-csi"}, False),
+    ],
+)
+def test_only_a_csi_driver_that_formats_a_late_device_causes_a_warning(chart, warns):
+    config = ClusterConfig.parse({"addons": json.dumps({"csi": chart})})
+
+    assert ("addons.csi.version" in str(config.warnings)) == warns
