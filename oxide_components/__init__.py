@@ -6,7 +6,9 @@ Create a cluster with one component:
     import pulumi
     import oxide_components as oxide
 
-    cluster = oxide.Cluster("prod", {"workers": 3})
+    cluster = oxide.Cluster(
+        "prod", {"workers": 3, "pod_cidr": "10.0.128.0/17", "talos": {"disk_encryption": True}}
+    )
     pulumi.export("prod", cluster.outputs)
 
 Or build the same cluster from separate components:
@@ -14,16 +16,20 @@ Or build the same cluster from separate components:
     plane = oxide.ControlPlane(
         "cp",
         {
-            "network": oxide.Network("network", {}),
+            "network": oxide.Network("network", {"pod_cidr": "10.0.128.0/17"}),
             "firewall": oxide.Firewall("firewall", {}),
             "image": oxide.Image("image", {}),
             "secrets": oxide.TalosSecrets("secrets", {}),
             "cluster_name": "prod",
+            "disk_encryption": True,
         },
     )
     oxide.WorkerPool("worker", {"control_plane": plane, "count": 3})
     oxide.CiliumRelease("cilium", {"control_plane": plane})
     pulumi.export("prod", plane.outputs)
+
+Set `pod_cidr` and `disk_encryption` before you create the cluster. By default, it has room for only
+32 nodes, and its disks are not encrypted.
 """
 
 from importlib import import_module

@@ -3,7 +3,7 @@ import pulumi
 import oxide_components as oxide
 
 config = pulumi.Config()
-network = oxide.Network("network", {"cidr": "10.0.0.0/21"})
+network = oxide.Network("network", {"cidr": "10.0.0.0/21", "pod_cidr": config.get("podCidr")})
 firewall = oxide.Firewall("firewall", {"admin_cidrs": config.get_object("adminCidrs")})
 image = oxide.Image("image", {"talos_version": config.get("talosVersion")})
 secrets = oxide.TalosSecrets("secrets", {})
@@ -17,6 +17,7 @@ plane = oxide.ControlPlane(
         "count": config.get_int("controlPlanes", 3),
         "server_type": config.get("controlPlaneServerType"),
         "kubernetes_version": config.get("kubernetesVersion"),
+        "disk_encryption": config.get_bool("diskEncryption"),
         "cluster_config_patches": config.get_object("patches"),
         "deletion_protection": config.get_bool("deletionProtection"),
     },

@@ -5,6 +5,8 @@ packages:
   oxide: ../../plugin
 config:
   workers: { type: integer, default: 2 }
+  podCidr: { type: string, default: 10.0.16.0/20 }
+  diskEncryption: { type: boolean, default: false }
   deletionProtection: { type: boolean, default: true }
 resources:
   cluster:
@@ -12,6 +14,9 @@ resources:
     properties:
       clusterName: ${pulumi.stack}
       workers: ${workers}
+      podCidr: ${podCidr}
+      talos:
+        diskEncryption: ${diskEncryption}
       deletionProtection: ${deletionProtection}
   batch:
     type: oxide:WorkerPool

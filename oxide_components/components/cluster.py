@@ -38,9 +38,11 @@ class Cluster(pulumi.ComponentResource):
     """
     A whole Talos Kubernetes cluster on Hetzner Cloud.
 
-        cluster = Cluster("prod", {"workers": 3, "cilium": {"hubble": "ui"}})
+        cluster = Cluster("prod", {"pod_cidr": "10.0.128.0/17", "talos": {"disk_encryption": True}})
 
-    The arguments are the stack settings in snake_case, and all of them have defaults.
+    The arguments are the stack settings in snake_case, and all of them have defaults. Set these two
+    before you create the cluster. By default, it has room for only 32 nodes, and its disks are not
+    encrypted.
     """
 
     endpoint: pulumi.Output[str]

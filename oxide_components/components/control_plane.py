@@ -86,7 +86,14 @@ class ControlPlane(Part):
     A cluster's control plane nodes, etcd bootstrap and credentials.
 
         plane = ControlPlane(
-            "cp", {"network": network, "firewall": firewall, "image": image, "secrets": secrets}
+            "cp",
+            {
+                "network": network,
+                "firewall": firewall,
+                "image": image,
+                "secrets": secrets,
+                "disk_encryption": True,
+            },
         )
 
     Its children are declared when `CiliumRelease` completes the cluster.

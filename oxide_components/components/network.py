@@ -17,7 +17,9 @@ class Network(Part):
     """
     A Hetzner network with one subnet for the control planes and one for the workers.
 
-        network = Network("network", {"cidr": "10.0.0.0/16"})
+        network = Network("network", {"pod_cidr": "10.0.128.0/17"})
+
+    `pod_cidr` cannot change later, and its default has room for only 32 nodes.
     """
 
     _type_token = naming.TYPE_NETWORK

@@ -24,7 +24,7 @@ SERVERS = {
     "two-clusters": 10,
     "web": 5,
 }
-"""How many servers each example declares with the commands of its README."""
+"""How many servers each example declares with only its required settings."""
 
 REQUIRED = {
     "pool-in-another-stack": {"cluster": "organization/prod/prod"},

@@ -1,6 +1,8 @@
-"""The manual's sample programs make the same permanent choices as `oxide new`."""
+"""The manual's sample programs and the examples make the same permanent choices as `oxide new`."""
 
+import inspect
 import re
+import textwrap
 from collections.abc import Mapping
 from typing import Any
 
@@ -16,6 +18,7 @@ from tests.support.recipes import code
 
 TEMPLATE = (ROOT / "template" / "__main__.py").read_text()
 APP_SETTINGS = {"app:proxy": "http://proxy.example.com", "app:token": "t" * 64}
+EXAMPLE_SECRETS = {"two-clusters": {"secondToken": "t" * 64}, "web": {"dns:token": "t" * 64}}
 PERMANENT_FIELDS = (
     "access",
     "control_subnet_cidr",
@@ -41,9 +44,19 @@ def _nested(settings: Mapping[str, str]) -> dict[str, Any]:
     return config
 
 
+def _settings_before_update(steps: str) -> dict[str, Any]:
+    before_update = steps.partition("    pulumi up")[0]
+    settings = re.findall(r"pulumi config set (?:--path )?(\w[\w.:]+) (\S+)", before_update)
+    return _nested(dict(settings))
+
+
 def _choices(program: str, config: Mapping[str, Any]) -> dict[str, set[Any]]:
+    names = {"oxide": oxide, "Cluster": oxide.Cluster}
+    return _choices_of(testing.run(lambda: exec(program, names), config=config))  # noqa: S102
+
+
+def _choices_of(run: testing.Recorder) -> dict[str, set[Any]]:
     """Return the permanent values of a program's clusters, and their nodes' disk encryption."""
-    run = testing.run(lambda: exec(program, {"oxide": oxide}), config=config)  # noqa: S102
     clusters = run.of_type("oxide:index:ClusterIdentity")
     # The mocks omit the VolumeConfig documents, but the history lists the enabled protections.
     histories = [cluster.inputs["history"].split() for cluster in clusters]
@@ -67,6 +80,7 @@ def of_oxide_new():
         ("docs/project.md#passing-settings-in-code", 0),
         ("docs/project.md#several-clusters", 0),
         ("docs/project.md#several-clusters", 1),
+        ("docs/reference.md#cluster", 0),
     ],
 )
 def test_a_sample_with_arguments_makes_the_choices_of_oxide_new(section, index, of_oxide_new):
@@ -78,8 +92,33 @@ def test_a_sample_with_arguments_makes_the_choices_of_oxide_new(section, index, 
 def test_the_sample_that_reads_settings_gets_them_before_its_first_update(of_oxide_new):
     (program,) = code(look_up("docs/project.md#the-files"), "python")
     steps = look_up("docs/project.md#creating-scaling-and-destroying-the-cluster")
-    before_update = steps.partition("    pulumi up")[0]
-    settings = re.findall(r"pulumi config set (?:--path )?([\w.]+) (\S+)", before_update)
 
-    assert _choices(program, _nested(dict(settings))) == of_oxide_new
+    assert _choices(program, _settings_before_update(steps)) == of_oxide_new
     assert _choices(program, {}) != of_oxide_new
+
+
+def test_the_samples_in_the_docstring_of_the_package_make_the_choices_of_oxide_new(of_oxide_new):
+    samples = re.findall(r"^    .*\n(?:\n?    .*\n)*", inspect.getdoc(oxide), re.MULTILINE)
+    programs = [f"import pulumi\n{textwrap.dedent(sample)}" for sample in samples]
+
+    assert [_choices(program, {}) for program in programs] == [of_oxide_new, of_oxide_new]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "example", ["minimal", "from-components", "data-disks", "two-clusters", "web"]
+)
+def test_an_example_gets_the_choices_from_its_readme_only(example, of_oxide_new):
+    """Stacks that were created without these settings must keep the defaults."""
+    folder = ROOT / "examples" / example
+    settings = _settings_before_update((folder / "README.md").read_text())
+    settings |= EXAMPLE_SECRETS.get(example, {})
+    required = {key: value for key, value in settings.items() if ":" in key or "Token" in key}
+
+    new = testing.run(folder / "__main__.py", config=settings)
+    existing = testing.run(folder / "__main__.py", config=required)
+
+    assert _choices_of(new) == of_oxide_new
+    # The README of data-disks announces the warning about its volumes.
+    assert len(new.warnings) == (1 if example == "data-disks" else 0), new.warnings
+    assert _choices_of(existing) == _choices(TEMPLATE, {})

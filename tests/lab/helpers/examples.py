@@ -5,6 +5,7 @@ import re
 import shutil
 import sys
 import time
+from itertools import takewhile
 from pathlib import Path
 
 from lab.instance import Lab
@@ -85,12 +86,21 @@ def web_stack(lab: Lab, folder: Path, name: str, charts: str | Path | None) -> S
             "addons.cloudController.chart": str(CHARTS / "hcloud-cloud-controller-manager"),
         }
     )
-    for command in (line for line in readme_commands("web") if re.search(" (dns|flux):", line)):
+    for command in (line for line in readme_commands("web") if "--secret dns:" in line):
         process = run_shell(lab, stack.project, command, lab.token)
         assert process.returncode == 0, process.stdout
+    set_as_in_readme(stack, "web")
     return stack
 
 
 def readme_commands(example: str) -> list[str]:
     lines = (EXAMPLES / example / "README.md").read_text().splitlines()
     return [line.strip() for line in lines if line.startswith("    ")]
+
+
+def set_as_in_readme(stack: Stack, example: str) -> None:
+    """Run the README's commands that set a plain value before the first update."""
+    commands = takewhile(lambda command: command != "pulumi up", readme_commands(example))
+    script = [line for line in commands if "config set" in line and "--secret" not in line]
+    process = run_shell(stack.lab, stack.project, "\n".join(script))
+    assert process.returncode == 0, process.stdout

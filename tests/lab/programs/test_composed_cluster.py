@@ -13,7 +13,7 @@ import pytest
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
-from tests.lab.helpers.examples import example_stack, virtualenv_with
+from tests.lab.helpers.examples import example_stack, set_as_in_readme, virtualenv_with
 from tests.lab.helpers.packages import wheel_of_checkout
 from tests.lab.helpers.stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, run_shell
 from tests.lab.helpers.upgrade_results import running_versions, touched
@@ -67,6 +67,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
             "deletionProtection": False,
         }
     )
+    set_as_in_readme(stack, "from-components")
     stack.up()
     yield stack
     stack.discard()
@@ -185,14 +186,14 @@ def test_config_diagnose_and_secrets_work(
 def test_the_preview_rejects_a_new_cidr_and_a_conversion_to_cluster(stack: Stack) -> None:
     program = stack.project / "__main__.py"
     text = program.read_text()
-    program.write_text(text.replace('"cidr": "10.0.0.0/21"', '"pod_cidr": "10.8.0.0/16"'))
+    program.write_text(text.replace('config.get("podCidr")', '"10.8.0.0/16"'))
     changed = stack.run("preview")
     program.write_text('import oxide_components\n\noxide_components.Cluster("composed")\n')
     converted = Stack(stack.lab, stack.project, stack.name).run("preview")
     program.write_text(text)
 
     assert 0 not in (changed.code, converted.code)
-    assert "10.0.16.0/20 cannot become 10.8.0.0/16" in changed.text
+    assert "10.0.128.0/17 cannot become 10.8.0.0/16" in changed.text
     assert TRACEBACK not in changed.text
     assert "composed is the name of a cluster that has servers" in converted.text
 
@@ -233,7 +234,8 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
     text = program.read_text()
     for old, new in {
         'TalosSecrets("secrets", {})': 'TalosSecrets("keys", {}, moved("keys"))',
-        '"network", {"cidr": "10.0.0.0/21"}': '"net", {"cidr": "10.0.0.0/21"}, moved("net")',
+        'Network("network", ': 'Network("net", ',
+        'config.get("podCidr")}': 'config.get("podCidr")}, moved("net")',
         '"worker", {': '"web", {"name": "worker", ',
         '"server_type": size}': '"server_type": size}, moved("web")',
         '    "cp",\n': '    "plane",\n',

@@ -18,6 +18,7 @@ from lab.instance import Lab
 from lab.tools import stamps
 from lab.tools.build import GO_ENVIRONMENT
 from oxide_components import Cluster, WorkerPool
+from tests.lab.helpers.examples import set_as_in_readme
 from tests.lab.helpers.packages import copied_package
 from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support.recording import record
@@ -136,6 +137,7 @@ def yaml_stack(lab: Lab, clone: Path) -> Iterator[Stack]:
     resources["batch"]["properties"]["configPatches"] = [{"fn::secret": STORED_AS_SECRET}]
     (stack.project / "Pulumi.yaml").write_text(json.dumps(project))
     stack.create({"workers": 1, "deletionProtection": False})
+    set_as_in_readme(stack, "yaml")
     yield stack
     stack.discard()
 
@@ -166,6 +168,9 @@ def test_oxide_config_masks_the_secrets_of_a_yaml_program(yaml_stack: Stack, clo
     assert "hostname: yaml-batch-1" in config
     assert "nodeAnnotations:\n    '[secret]': '[secret]'" in config
     assert PLANTED not in config
+    # The README's permanent choices reach the pool through `join`.
+    assert "10.0.128.0/17" in config
+    assert "luks2" in config
 
 
 @only_in_soak
@@ -280,6 +285,7 @@ def test_the_typescript_example_compiles_and_plans_its_nodes(
     (clone / "@pulumi" / "oxide").symlink_to(sdks / "out" / "nodejs")
     (sdks / "preview.js").write_text(AUTOMATION)
     stack.create({"workers": 1})
+    set_as_in_readme(stack, "typescript")
     environment = {**stack.env, "NODE_PATH": str(clone)}
     planned = _run("node", "preview.js", stack.project, folder=sdks, env=environment)
     nodes = set(re.findall(r"oxide:index:Node (\S+) create", planned))

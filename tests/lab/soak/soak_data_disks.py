@@ -9,7 +9,7 @@ import pytest
 
 from lab.instance import Lab
 from tests.lab.helpers import node_events
-from tests.lab.helpers.examples import example_stack, virtualenv_with
+from tests.lab.helpers.examples import example_stack, set_as_in_readme, virtualenv_with
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.packages import wheel_of_checkout
 from tests.lab.helpers.stacks import Stack
@@ -33,6 +33,7 @@ def stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stack]
             "settings.deletion_protection": False,
         }
     )
+    set_as_in_readme(stack, "data-disks")
     stack.ok("up", "--yes")
     yield stack
     stack.discard()
