@@ -30,7 +30,7 @@ DOCUMENT = ROOT / "docs" / "configuration.md"
 _ROW = re.compile(r"^\| (?:<a .*></a>)?`([\w\[\].]+)` \| .*\|$", re.MULTILINE)
 
 _LATER = re.compile(
-    r" (?:(?P<never>Fixed|Cannot be changed later)|A change (?P<does>(?:may )?\w+ (?:the nodes|Cilium))|For (?P<only>new \w+ only))\.$"
+    r" (?:(?P<never>Fixed|Cannot be changed later)|A change (?P<does>(?:may )?\w+ (?:the nodes|Cilium)|cannot be undone)|For (?P<only>new \w+ only))\.$"
 )
 """
 Matches a description's last sentence, which states the effect of a change on a running cluster.

@@ -536,8 +536,9 @@ class CredentialDict(TypedDict, total=False):
     generation: int | None
     """
     Counter for rotating the Talos and Kubernetes CAs, 1 to 999. Increase it to start a rotation,
-    which cannot be cancelled or undone, and takes three runs of `pulumi up`. The number cannot be
-    lowered or removed afterwards. A change restarts Cilium. Default: `1`.
+    which takes three runs of `pulumi up`, restarts the pods in `kube-system`, and cannot be
+    cancelled. The number cannot be lowered or removed afterwards. A change cannot be undone.
+    Default: `1`.
     """
 
 

@@ -331,8 +331,9 @@ class CredentialSettings(SettingsGroup):
     generation: kinds.Generation = 1
     """
     Counter for rotating the Talos and Kubernetes CAs, 1 to 999. Increase it to start a rotation,
-    which cannot be cancelled or undone, and takes three runs of `pulumi up` (docs/rotation.md). The
-    number cannot be lowered or removed afterwards. A change restarts Cilium.
+    which takes three runs of `pulumi up`, restarts the pods in `kube-system`, and cannot be
+    cancelled (docs/rotation.md). The number cannot be lowered or removed afterwards. A change
+    cannot be undone.
     """
 
 
