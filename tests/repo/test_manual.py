@@ -28,6 +28,7 @@ SYMPTOMS = [
 PRINTED_BY_OTHERS = {
     "the shell": ["cannot execute: required file not found", "bad interpreter"],
     "Pulumi": [
+        "no stack selected",
         "passphrase must be set",
         "currently locked by",
         "Another update is currently in progress",
@@ -84,6 +85,7 @@ PRINTED_BY_OTHERS = {
         "violates PodSecurity",
         "ImagePullBackOff",
         "Terminating",
+        "Metrics API not available",
         "no storage class is set",
         "waiting for first consumer",
         "Waiting for detach",
