@@ -83,6 +83,7 @@ PRINTED_BY_OTHERS = {
         "Insufficient memory",
         "node.cloudprovider.kubernetes.io/uninitialized",
         "violates PodSecurity",
+        "failed calling webhook",
         "ImagePullBackOff",
         "Terminating",
         "Metrics API not available",

@@ -3,11 +3,13 @@
 import json
 import os
 import re
+import shlex
 import time
 
 import pytest
 
 from lab import api
+from oxide_components.commands.manual import look_up
 from tests.lab.helpers.addons import ADDON_SETTINGS, enable_addons
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.rollouts import (
@@ -18,6 +20,7 @@ from tests.lab.helpers.rollouts import (
     temporary_settings,
 )
 from tests.lab.helpers.terminal import opened_terminal
+from tests.support.documented_commands import commands_in
 
 SYSTEM = "--namespace=kube-system"
 TIMEOUT = 30 + 2 * int(os.environ.get("LAB_POD_SECONDS", "0"))
@@ -117,6 +120,37 @@ def test_no_node_is_changed_while_agents_are_missing(stack, key, value, reason):
 
     stack.up()
     stack.assert_healthy()
+
+
+def test_the_manual_finds_and_unblocks_a_dead_webhook(stack):
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]}
+    webhook = {
+        "name": "policy.example.com",
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "clientConfig": {"service": {"namespace": "default", "name": "absent"}},
+        "rules": [{**rule, "operations": ["CREATE"]}],
+    }
+    kind = "ValidatingWebhookConfiguration"
+    header = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind}
+    stack.apply({**header, "metadata": {"name": "policy"}, "webhooks": [webhook]})
+    with temporary_settings(stack, {"cilium.values.podAnnotations.mark": "blocked"}):
+        assert "failed calling webhook" in failed_up(stack)
+    assert "failed calling webhook" in failed_up(stack)
+
+    steps = look_up("docs/troubleshooting.md#a-webhook-blocks-new-pods")
+    searches = (shlex.split(line) for _, line in commands_in(steps) if " get " in line)
+    events, configurations, _ = (stack.kubectl(*words[1:]) for words in searches)
+    assert 'failed calling webhook "policy.example.com"' in events
+    assert f"{kind} policy policy.example.com" in " ".join(configurations.split())
+
+    # The manual does this with `kubectl edit`.
+    ignore = {"webhooks": [{"name": webhook["name"], "failurePolicy": "Ignore"}]}
+    stack.kubectl("patch", kind, "policy", f"--patch={json.dumps(ignore)}")
+    eventually("the agents", lambda: len(agents(stack)) == 3, seconds=300)
+    stack.up()
+    stack.assert_healthy()
+    stack.kubectl("delete", kind, "policy")
 
 
 def test_a_terminal_of_120_columns_shows_the_cause_during_the_wait(stack):
