@@ -84,7 +84,8 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
     check_chosen(comparison)
     if request.after_restore:
         check_clock(comparison)
-        print_report([*unchecked_lines(comparison)])
+        if lines := [*unchecked_lines(comparison)]:
+            print_report(lines)
     bindings = agreed_bindings(comparison, may_ask=not request.confirmed)
     if plan := _plan(comparison, bindings, request):
         print_report([*plan, Line(_CAUTION, indent=0, always_wrap=True)])
