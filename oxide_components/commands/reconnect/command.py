@@ -74,18 +74,7 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
             "volumes are the cluster's. Run this command in the stack of the whole cluster"
         )
     api = KubernetesApi(cluster.outputs["kubeconfig"], 3 * THOROUGH_TIMEOUT)
-    assumptions = Assumptions(wanted_volumes=request.volumes, is_restored=request.after_restore)
-    try:
-        comparison = Comparison.of(cluster, api, assumptions)
-    except OxideError as error:
-        raise OxideError(
-            f"{error}. Nothing was changed; `oxide diagnose` shows the cause"
-        ) from None
-    check_chosen(comparison)
-    if request.after_restore:
-        check_clock(comparison)
-        if lines := [*unchecked_lines(comparison)]:
-            print_report(lines)
+    comparison = _checked_comparison(cluster, api, request)
     bindings = agreed_bindings(comparison, may_ask=not request.confirmed)
     if plan := _plan(comparison, bindings, request):
         print_report([*plan, Line(_CAUTION, indent=0, always_wrap=True)])
@@ -102,6 +91,24 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
         return _report(pulumi, result, replaced_claims=exchanged_claims(comparison, bindings))
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command}`") from None
+
+
+def _checked_comparison(
+    cluster: RecordedCluster, api: KubernetesApi, request: Request
+) -> Comparison:
+    assumptions = Assumptions(wanted_volumes=request.volumes, is_restored=request.after_restore)
+    try:
+        comparison = Comparison.of(cluster, api, assumptions)
+    except OxideError as error:
+        raise OxideError(
+            f"{error}. Nothing was changed; `oxide diagnose` shows the cause"
+        ) from None
+    check_chosen(comparison)
+    if request.after_restore:
+        check_clock(comparison)
+        if lines := [*unchecked_lines(comparison)]:
+            print_report(lines)
+    return comparison
 
 
 def _plan(comparison: Comparison, bindings: Mapping[str, Binding], request: Request) -> list[Block]:
