@@ -246,9 +246,8 @@ def _deploy_controllers(stack: Stack) -> None:
         "spec": {"replicas": 4, "selector": {"matchLabels": labels}, "template": template},
     }
     stack.apply(controller)
-    stack.kubectl(
-        "create", "deployment", "resolver", "--image=lab/busybox:1", "--", "sleep", "9999"
-    )
+    sleep = ("--", "sh", "-c", "sleep 9999")
+    stack.kubectl("create", "deployment", "resolver", "--image=lab/busybox:1", *sleep)
     stack.kubectl(*system, "rollout", "status", "deployment/controller", "--timeout=9m")
     stack.kubectl("rollout", "status", "deployment/resolver", "--timeout=9m")
 
@@ -257,10 +256,12 @@ def _controllers_know(stack: Stack, service: str) -> bool:
     cluster_ip = stack.kubectl("get", "service", service, "-o=jsonpath={.spec.clusterIP}")
     running = ("-l=app=controller", "--field-selector=status.phase=Running")
     ips = stack.kubectl(
-        "-n", "kube-system", "get", "pods", *running, "-o=jsonpath={..podIP}"
+        "-n", "kube-system", "get", "pods", *running, "-o=jsonpath={.items[*].status.podIP}"
     ).split()
-    lookup = ("exec", "deploy/resolver", "--", "nslookup", f"{service}.default.svc.cluster.local.")
-    return len(ips) == 4 and all(cluster_ip in stack.kubectl(*lookup, ip).split() for ip in ips)
+    lookup = f"nslookup {service}.default.svc.cluster.local."
+    shell = ("exec", "deploy/resolver", "--", "sh", "-c")
+    answers = [stack.kubectl(*shell, f"{lookup} {ip} || true") for ip in ips]
+    return len(ips) == 4 and all(cluster_ip in answer.split() for answer in answers)
 
 
 def _runs_newer_pod(stack: Stack) -> bool:
@@ -273,6 +274,9 @@ def test_nothing_is_out_of_date_after_the_restore_of_an_old_snapshot(stack: Stac
     _deploy_controllers(stack)
     take_snapshot(stack)
     age_snapshot(stack)
+    # This moves the controllers' watches beyond the snapshot's revision.
+    stack.kubectl("create", "service", "clusterip", "newer", "--tcp=80")
+    eventually("the controllers know the Service", lambda: _controllers_know(stack, "newer"), 60)
     stack.apply(deployment("newer", "/bin/wait", nodeSelector=ON_WORKER))
     stack.kubectl("rollout", "status", "deployment/newer", "--timeout=9m")
     stack.cloud.servers.get_by_name("real-cp-1").delete()
