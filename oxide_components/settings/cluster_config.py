@@ -91,6 +91,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     """
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
+    has_default_schematic: bool = field(default=False, compare=False)
+    """Whether neither `talos.extensions` nor `talos.schematicId` is set."""
     form: Form = field(default="stack", compare=False)
     """How the settings were given. Messages name them accordingly."""
     catalogue: Catalogue | None = field(default=None, repr=False, compare=False)
@@ -262,7 +264,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         """
         reader = Reader(secret_keys, from_stack=told is None, file=file)
         reader.had_outputs = had_outputs or {}
-        settings = with_defaults(reader.settings(values, texts, stack))
+        given = reader.settings(values, texts, stack)
+        settings = with_defaults(given)
         catalogue = _query_hetzner(hetzner, settings, earlier, reader) if hetzner else None
 
         is_secret = "backup" in reader.secret_keys or not reader.from_stack
@@ -283,9 +286,11 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         warned_of = _messages(warnings, namespace, told)
         cost = monthly_cost(settings, catalogue) if catalogue else None
         admin_cidrs = known(lambda: _admin_cidrs(settings), settings.given("admin_cidrs"))
+        is_default = known(lambda: not (given.talos.extensions or given.talos.schematic_id), False)
         return cls(
             **{**vars(settings), "admin_cidrs": admin_cidrs},
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
+            has_default_schematic=is_default,
             secret_keys=frozenset(secret_keys),
             warnings=tuple(dict.fromkeys(warned_of.values())),
             warned_of=warned_of,

@@ -108,6 +108,8 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
         case ["pulumi", "config", "set", "kubernetesVersion", version]:
             _, minor, patch = map(int, version.split("."))
             life.spec = replace(life.spec, kubernetes_minor=minor, kubernetes=patch - 2)
+        case ["pulumi", "config", "set", "--path", "talos.schematicId", schematic_id]:
+            life.spec = replace(life.spec, schematic_id=schematic_id)
         case ["oxide", "recover"]:
             life.recover()
         case ["oxide", "replace", *arguments]:

@@ -40,6 +40,7 @@ class ClusterSpec:
     talos: int = 0
     extensions: int | None = None
     """None for the user's own image. With a number, Oxide builds the images."""
+    schematic_id: str = ""
     extension_config: str = ""
     """The key below `talos.patches` that has `EXTENSION_CONFIG`, if any."""
     kubernetes: int = 0
@@ -99,6 +100,8 @@ class ClusterSpec:
                 if name != "worker"
             ],
         }
+        if self.schematic_id:
+            settings["talos.schematicId"] = self.schematic_id
         if self.extension_config:
             settings[f"talos.patches.{self.extension_config}"].append(EXTENSION_CONFIG)
         return settings
@@ -107,7 +110,7 @@ class ClusterSpec:
         """Every desired node, with the values that its machine config and server depend on."""
         patches = (self.sysctl, self.udev, self.kubelet_argument, self.extension_config)
         versions = (self.talos, self.extensions, self.kubernetes, self.kubernetes_minor)
-        common = (self.control_planes, *patches, *versions, self.fallback_types)
+        common = (self.control_planes, *patches, *versions, self.schematic_id, self.fallback_types)
         schedulable = not any(pool.count for pool in self.pools.values())
         nodes: dict[str, tuple[object, ...]] = {
             f"{CLUSTER}-cp-{index}": (

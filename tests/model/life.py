@@ -451,7 +451,7 @@ class Life:
         assert live["machine"] == desired["machine"], f"config of {server.name}"
         assert live["cluster"] == desired["cluster"], f"config of {server.name}"
         assert server.talos == self.spec.talos_version, f"Talos of {server.name}"
-        wanted_schematic = schematic(self.spec.extensions or 0)
+        wanted_schematic = self.spec.schematic_id or schematic(self.spec.extensions or 0)
         assert server.schematic == wanted_schematic, f"schematic of {server.name}"
         types = (self._type_of(server.name), *self.spec.fallback_types)
         assert server.type in types, f"type of {server.name}"

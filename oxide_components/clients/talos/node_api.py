@@ -9,8 +9,10 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
+from oxide_components.common.facts.image_factory import VIRTUAL_EXTENSIONS
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.paths import value_at
 from oxide_components.common.process.progress import stop_if_interrupted
 from oxide_components.redaction import without_values
 
@@ -92,6 +94,15 @@ def schematic_in(extensions: Iterable[Mapping[str, Any]]) -> str:
         if metadata.get("name") == "schematic":
             return str(metadata.get("version", ""))
     return ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Extensions:
+    """The system extensions that a node runs."""
+
+    schematic: str
+    """Empty unless the node's image is from the Image Factory."""
+    names: Sequence[str]
 
 
 class TalosNode:
@@ -212,12 +223,11 @@ class TalosNode:
             raise TalosError(f"{self.name} did not return its Talos version")
         return match[1]
 
-    def schematic(self) -> str:
-        """
-        Return the Image Factory schematic ID of the node's image, or an empty string if the image
-        is not from the Image Factory.
-        """
-        return schematic_in(self.get("extensions", what="its extensions"))
+    def extensions(self, timeout: float = _PROBE_TIMEOUT) -> Extensions:
+        resources = self.get("extensions", what="its extensions", timeout=timeout)
+        names = {value_at(resource, "spec.metadata.name") for resource in resources}
+        chosen = filter(None, names - VIRTUAL_EXTENSIONS)
+        return Extensions(schematic=schematic_in(resources), names=sorted(chosen))
 
     def reboot(self) -> None:
         """

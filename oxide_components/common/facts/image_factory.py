@@ -32,6 +32,13 @@ def schematic_id(schematic: str) -> str:
     return hashlib.sha256(schematic.encode()).hexdigest()
 
 
+EMPTY_SCHEMATIC: Final = schematic_id(schematic_of(()))
+"""The ID of the schematic without extensions or kernel arguments."""
+
+VIRTUAL_EXTENSIONS: Final = frozenset({"schematic", "modules.dep"})
+"""Talos lists these among a node's extensions, although nobody can choose them."""
+
+
 def installer_image(schematic_id: str, talos_version: str) -> str:
     return f"factory.talos.dev/hcloud-installer/{schematic_id}:{talos_version}"
 

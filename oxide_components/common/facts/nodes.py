@@ -69,6 +69,8 @@ class WantedNode:
     schematic_id: str = ""
     pins_schematic: bool = False
     """Whether Oxide builds the image, so that the node must run exactly `schematic_id`."""
+    has_default_schematic: bool = False
+    """Whether the settings have neither `talos.extensions` nor `talos.schematicId`."""
     is_held: bool = False
     """
     Whether the node must keep its current Talos version and schematic for now, for example because

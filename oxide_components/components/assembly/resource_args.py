@@ -341,6 +341,7 @@ def wanted_system(cluster: Assembly) -> WantedSystem:
         talos_version=cast_input(identity.talos_version),
         schematic_id=config.talos.schematic_id,
         pins_schematic=not config.talos.given("image"),
+        has_default_schematic=config.has_default_schematic,
         kubernetes_version=cast_input(identity.kubernetes_version),
         cilium_version=cast_input(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),

@@ -184,7 +184,7 @@ class Observer:
                 boot_id=boot_id,
                 config=machine.config(),
                 talos_version=reported or machine.version(),
-                schematic=machine.schematic() if reads_schematic else None,
+                schematic=machine.extensions().schematic if reads_schematic else None,
             )
         except TalosError as error:
             return replace(node, talos_error=str(error))

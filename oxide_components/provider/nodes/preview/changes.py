@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import is_known
@@ -67,10 +68,13 @@ def upgrade_text(recorded: NodeView, wanted: WantedNode) -> str | None:
     # The version is unknown in a preview if it comes from another stack's cluster.
     if not is_known(wanted.talos_version):
         return None
+    had_extensions = recorded.schematic not in (None, "", EMPTY_SCHEMATIC)
+    is_removal = had_extensions and wanted.schematic_id == EMPTY_SCHEMATIC
+    note = ", without system extensions" if is_removal else ""
     if recorded.talos_version != wanted.talos_version:
-        return f"Talos {recorded.talos_version} -> {wanted.talos_version}"
+        return f"Talos {recorded.talos_version} -> {wanted.talos_version}{note}"
     is_same = recorded.schematic == wanted.schematic_id
-    return None if is_same else f"schematic {wanted.schematic_id[:8]}..."
+    return None if is_same else f"schematic {wanted.schematic_id[:8]}...{note}"
 
 
 def _config_text(

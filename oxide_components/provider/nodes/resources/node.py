@@ -11,6 +11,7 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.command_line import engine_command
@@ -24,6 +25,7 @@ from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.hetzner.server_types import refuse_unchecked_replacement
 from oxide_components.provider.nodes import (
     config_change,
+    extensions,
     journal,
     older_releases,
     server_type_checks,
@@ -349,6 +351,19 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
             config_change.refuse_fixed_changes(news, before, after)
             if news.held and is_known(news.held):
                 config_change.refuse_unreadable(news, after, olds.talos_version, news.held)
+    if _may_lose_extensions(olds, news):
+        extensions.preview_loss(news, olds)
+
+
+def _may_lose_extensions(olds: NodeProps, news: NodeProps) -> bool:
+    """Return whether a new Talos version may remove extensions that the user has not removed."""
+    wanted = news.wanted
+    is_upgrade = is_known(news.talos_version) and news.talos_version != olds.talos_version
+    if wanted.is_held or not (is_upgrade and wanted.has_default_schematic):
+        return False
+    # With Oxide's image, the node can still have those of an earlier `talos.image`.
+    never_had_any = olds.schematic_id == EMPTY_SCHEMATIC and not olds.pending
+    return never_had_any or not wanted.pins_schematic
 
 
 def _check_step(before: str, news: NodeProps) -> None:

@@ -64,9 +64,13 @@ class NodeProps(NodeInputs):
             return own
         if (declared := Handovers.of(self).wanted(self.node_name)) is None:
             return own
-        image = declared.image_id
-        pins = declared.pins_schematic
-        return replace(own, image_id=image, pins_schematic=pins, config=declared.config)
+        return replace(
+            own,
+            image_id=declared.image_id,
+            pins_schematic=declared.pins_schematic,
+            has_default_schematic=declared.has_default_schematic,
+            config=declared.config,
+        )
 
     @property
     def reached(self) -> WantedNode:
