@@ -234,6 +234,9 @@ def differences(
     version = parse_talos(node.talos_version or "")
     wanted = talos if version and version.series in TALOS_RELEASES else DEFAULT_TALOS_VERSION
     yield Difference("Talos", talos, wanted, {"talosVersion": wanted})
+    if extensions := {name for other in api.list_nodes() for name in other.extensions}:
+        new = "none, unless you set talos.extensions"
+        yield Difference("extensions", ", ".join(sorted(extensions)), new)
     kubernetes = node.kubelet_version.removeprefix("v")
     yield Difference("Kubernetes", kubernetes, kubernetes, {"kubernetesVersion": kubernetes})
 

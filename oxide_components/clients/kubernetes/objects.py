@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from oxide_components.common.facts.image_factory import VIRTUAL_EXTENSIONS
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 
 CORDONED: Final = "oxide/cordoned"
@@ -33,6 +34,8 @@ NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
 """
 Taint that Cilium's operator sets while a node's Cilium agent is down. The node may still be Ready.
 """
+
+_EXTENSION: Final = "extensions.talos.dev/"
 
 _SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
 """Extracts the Talos version from a Node's `osImage`."""
@@ -113,6 +116,13 @@ class KubeNode:
     def is_newer_than(self, moment: datetime) -> bool:
         created = self.raw["metadata"].get("creationTimestamp")
         return bool(created) and datetime.fromisoformat(created) >= moment
+
+    @property
+    def extensions(self) -> set[str]:
+        """Talos lists an extension as a label, or as an annotation if its version is too long."""
+        keys = [*self.labels, *(self.raw["metadata"].get("annotations") or {})]
+        names = {key.removeprefix(_EXTENSION) for key in keys if key.startswith(_EXTENSION)}
+        return names - VIRTUAL_EXTENSIONS
 
     @property
     def server(self) -> str:

@@ -90,6 +90,22 @@ def test_hetzner_volumes_and_load_balancers_set_add_ons_and_location() -> None:
     assert "IPv4 only" in new_by_old["10.0.128.0/17, fd00::/56"]
 
 
+def test_the_extensions_of_all_nodes_are_listed() -> None:
+    plain = {"annotations": {"extensions.talos.dev/schematic": "a" * 64}}
+    worker = {
+        "labels": {"extensions.talos.dev/iscsi-tools": "v0.2.0", "tier": "storage"},
+        "annotations": {"extensions.talos.dev/modules.dep": "6.18", "extensions.talos.dev/zfs": ""},
+    }
+
+    def listed(*nodes: dict[str, Any]) -> list[str]:
+        objects = [{"metadata": metadata} for metadata in nodes]
+        rows, _ = _compared(SINCE_1_14, "https://192.0.2.1:6443", nodes=objects)
+        return [row.old for row in rows if row.subject == "extensions"]
+
+    assert listed(plain) == []
+    assert listed(plain, worker) == ["iscsi-tools, zfs"]
+
+
 def test_an_unsupported_kubernetes_version_is_reported_as_a_problem() -> None:
     _, settings = _compared(
         SINCE_1_14, "https://192.0.2.1:6443", talos="v1.10.1", kubelet="v1.28.2"
