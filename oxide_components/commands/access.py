@@ -6,7 +6,6 @@ import re
 import shlex
 import sys
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -39,6 +38,17 @@ It makes `eval "$(oxide access)"` fail too. It also points kubectl and talosctl 
 that they do not use the previously selected cluster or ~/.kube/config.
 """
 
+_NO_KUBECONFIG = (
+    "the cluster has no kubeconfig yet, because no update has seen its Kubernetes API ready. Until "
+    "then, use talosctl and `oxide diagnose`. After the next `pulumi up`, run "
+    '`eval "$(oxide access)"` again'
+)
+
+_NO_CREDENTIALS = (
+    "the cluster has no credentials yet, because no update has got as far as its servers; run "
+    "`pulumi up`, which resumes the creation or reports the cause"
+)
+
 _BACKEND = "backend"
 """
 The name of the file under ~/.oxide that records which Pulumi backend a cluster's stack is stored
@@ -64,6 +74,10 @@ def access(pulumi: PulumiCli) -> str:
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
     own = stack / _identity(state, outputs)
     files = {**{name: outputs[name] for name in _FILES}, _BACKEND: _backend(pulumi)}
+    if not files["kubeconfig"]:
+        reason = for_stack(_NO_KUBECONFIG, pulumi.stack, pulumi.cluster)
+        print(f"oxide: warning: {reason}", file=sys.stderr)
+        files["kubeconfig"] = _failing_kubeconfig(reason)
     for folder in (stack, own):
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     with scratch_directory(stack) as scratch:
@@ -87,16 +101,23 @@ def access(pulumi: PulumiCli) -> str:
 def _credentials(pulumi: PulumiCli) -> Mapping[str, Any]:
     """
     Return the cluster's stack outputs, which include its kubeconfig and talosconfig. If the program
-    does not export them, read the two configs from the resources in the state.
+    does not export them, read the two configs from the resources in the state. The kubeconfig is
+    empty if the first update has stopped before the Kubernetes API was ready.
     """
     try:
         return pulumi.outputs(*_FILES)
     except PulumiError:
         raise
     except OxideError as error:
-        with suppress(OxideError):
-            return recorded_cluster(pulumi).outputs
-        raise error from None
+        try:
+            cluster = recorded_cluster(pulumi, partial=True)
+        except OxideError:
+            raise error from None
+        if not (cluster.outputs["kubeconfig"] or cluster.has_own_control_planes):
+            raise
+    if not cluster.outputs["talosconfig"]:
+        raise OxideError(_NO_CREDENTIALS)
+    return cluster.outputs
 
 
 def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
@@ -120,7 +141,7 @@ def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
     identities = (resource.get("outputs") or {} for resource in identities_of(state))
     of_cluster = (identity for identity in identities if identity.get("cluster_name") == cluster)
     uid = next((identity.get("uid") for identity in of_cluster), None)
-    return uid or _digest(_authority(outputs["kubeconfig"]))
+    return uid or _digest(_authority(outputs["kubeconfig"]) or outputs["talosconfig"])
 
 
 def _backend(pulumi: PulumiCli) -> str:
@@ -145,7 +166,7 @@ def _is_ambiguous(stack: Path, kubeconfig: str, backend: str) -> bool:
     if known.exists() and not known.is_symlink():
         # If the kubeconfig is a regular file instead of a symlink, it was written by an older
         # release, or it is the error-only config from `_refusals`.
-        return _authority(known.read_text()) != _authority(kubeconfig)
+        return not kubeconfig or _authority(known.read_text()) != _authority(kubeconfig)
     return any(file.read_text() != backend for file in stack.glob(f"*/{_BACKEND}"))
 
 
@@ -164,8 +185,12 @@ def _refusals(stack: Path) -> dict[str, str]:
     reason = spelled(reason)
     # talosctl prints an invalid endpoint in its error, so put the message there.
     talosconfig = {"context": "none", "contexts": {"none": {"endpoints": [f"% {reason}"]}}}
-    kubeconfig = {"apiVersion": "v1", "kind": "Config", "current-context": reason}
-    return {"kubeconfig": json.dumps(kubeconfig), "talosconfig": json.dumps(talosconfig)}
+    return {"kubeconfig": _failing_kubeconfig(reason), "talosconfig": json.dumps(talosconfig)}
+
+
+def _failing_kubeconfig(reason: str) -> str:
+    """kubectl prints the name of a missing context in its error."""
+    return json.dumps({"apiVersion": "v1", "kind": "Config", "current-context": reason})
 
 
 def _authority(kubeconfig: str) -> str:

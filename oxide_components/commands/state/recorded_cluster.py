@@ -120,6 +120,11 @@ class RecordedCluster:
         ] or [Endpoint(**endpoint) for endpoint in joined]
 
     @property
+    def has_own_control_planes(self) -> bool:
+        """False for a stack that has only a `WorkerPool`."""
+        return bool(self.identity) or any(node.is_control_plane for node in self.nodes)
+
+    @property
     def leaving_nodes(self) -> list[str]:
         """The nodes whose removal has begun."""
         rosters = self._properties("Roster", "outputs")

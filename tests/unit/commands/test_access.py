@@ -10,6 +10,7 @@ import pytest
 
 from oxide_components.commands.access import access
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.errors import OxideError
 
 STABLE_PATH = ".oxide/organization/oxide/dev"
 """The stable path that scripts use, relative to the home directory."""
@@ -167,3 +168,56 @@ def test_the_directories_of_the_credentials_are_private() -> None:
     kubeconfig = run_access(Stack("file:///one", "a"))
 
     assert {folder.stat().st_mode & 0o777 for folder in kubeconfig.parents[:2]} == {0o700}
+
+
+def _stop_first_update(**recorded: dict[str, Any]) -> None:
+    """Select a stack without outputs, whose state has resources of these types and inputs."""
+    Stack("s3://state", "new").select()
+    resources = []
+    for kind, given in recorded.items():
+        inputs = {"cluster_name": "prod", **given}
+        resource = {"urn": f"oxide:index:{kind}::prod", "type": f"oxide:index:{kind}"}
+        resources.append({**resource, "inputs": inputs, "outputs": inputs})
+    for command in ("stack output", "config --show-secrets"):
+        (Path.home() / command).write_text("{}")
+    (Path.home() / "stack export").write_text(json.dumps({"deployment": {"resources": resources}}))
+
+
+def test_a_failed_first_update_gives_the_talosconfig_and_no_other_clusters_kubeconfig(
+    home: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    run_access(Stack("s3://state", "destroyed"))
+    _stop_first_update(ClusterIdentity={"uid": "new"}, Roster={"talosconfig": "own"})
+
+    printed = access(PulumiCli("dev"))
+
+    own = home / STABLE_PATH / "new"
+    assert printed == f"export KUBECONFIG={own}/kubeconfig\nexport TALOSCONFIG={own}/talosconfig"
+    assert (own / "talosconfig").read_text() == "own"
+    assert "no kubeconfig yet" in json.loads(stable_kubeconfig(home))["current-context"]
+    assert "access --stack dev" in capsys.readouterr().err
+    assert run_access(Stack("s3://state", "new")) == own / "kubeconfig"
+
+
+def test_a_cluster_without_a_kubeconfig_does_not_take_over_an_ambiguous_path(home: Path) -> None:
+    run_access(Stack("file:///one", "a"))
+    run_access(Stack("file:///other", "b"))
+    _stop_first_update(ClusterIdentity={"uid": "new"}, Roster={"talosconfig": "own"})
+
+    access(PulumiCli(None))
+
+    assert "several clusters" in (home / STABLE_PATH / "talosconfig").read_text()
+
+
+def test_an_update_that_stopped_before_the_servers_has_no_credentials() -> None:
+    _stop_first_update(ClusterIdentity={"uid": "new"})
+
+    with pytest.raises(OxideError, match="no credentials yet"):
+        access(PulumiCli(None))
+
+
+def test_a_stack_of_workers_is_not_taken_for_an_unfinished_cluster() -> None:
+    _stop_first_update(Roster={"talosconfig": "of another stack"})
+
+    with pytest.raises(OxideError, match="no output kubeconfig"):
+        access(PulumiCli(None))
