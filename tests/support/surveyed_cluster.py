@@ -287,6 +287,7 @@ class SurveyedCluster:
         services = machine.get("services")
         log = output(*machine.get("controller_log", ()))
         return {
+            **machine.get("responses", {}),
             **self._boot_responses(machine),
             "etcd": failure("no such file") if "etcd" in failed else _etcd_status(address, machine),
             **{f"service {name}": _service("Failed", machine[name]) for name in failed},

@@ -32,15 +32,20 @@ def etcd_findings(survey: Survey) -> Iterator[Finding]:
     yield from _corruption(survey, answers)
 
 
+def given_up_finding(survey: Survey, node: NodeReport) -> Finding:
+    step = f"run `talosctl -n {node.address} reboot`: Talos retries etcd only after a reboot"
+    if not survey.may_have_etcd_data:
+        step = "run `pulumi up`, which bootstraps it again"
+    return Finding(node.name, f"Talos has stopped retrying etcd: {node.given_up['etcd']}", step)
+
+
 def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
     failed = [node for node in members if node.observed.is_voting is False]
-    for node in (node for node in failed if "etcd" in node.given_up):
-        step = f"run `talosctl -n {node.address} reboot`: Talos retries etcd only after a reboot"
-        if not survey.may_have_etcd_data:
-            step = "run `pulumi up`, which bootstraps it again"
-        yield Finding(node.name, f"Talos has stopped retrying etcd: {node.given_up['etcd']}", step)
+    yield from (given_up_finding(survey, node) for node in failed if "etcd" in node.given_up)
     quorum = Quorum(members=len(members), voting=len(members) - len(failed))
-    if failed and not quorum.holds:
+    # A control plane that has not joined yet is no voter. Only a quorum keeps a leader.
+    has_leader = any(node.observed.is_voting for node in members)
+    if failed and not (quorum.holds or has_leader):
         reasons = (
             f"{node.name}: "
             f"{node.member.not_voting_reason if node.member else node.observed.down_reason}"

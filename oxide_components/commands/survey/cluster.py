@@ -209,7 +209,10 @@ class Survey:
                     for endpoint in control_planes
                     if errors.get(server_url(endpoint.public_address))
                 ]
-                check_health(self.nodes, Health(patient, answer[0], control_planes), failed)
+                # A hanging etcd member can have used up the time of the first client.
+                kubeconfig = self.cluster.outputs["kubeconfig"]
+                api = TimedApi(kubeconfig, self._timeout + _AFTER_ANSWER, answer[0].servers)
+                check_health(self.nodes, Health(patient, api, control_planes), failed)
             members = [
                 node.observed.is_voting for node in self.nodes if node.observed.is_control_plane
             ]
@@ -218,6 +221,8 @@ class Survey:
         if not self.is_reachable:
             self.unknown[Topic.API] = "no control plane answers"
             self._look_up_address()
+        elif not self.cluster.outputs["kubeconfig"]:
+            self.unknown[Topic.API] = "the state has no kubeconfig yet"
         self._note_unknown_nodes()
         self._ask_logs()
 
@@ -360,6 +365,8 @@ class Survey:
         for topic, nodes in gaps.items():
             if names := [node.name for node in nodes]:
                 self.unknown.setdefault(topic, f"no answer from {listed(names)}")
+            elif not (own or self.is_bootstrapped):
+                self.unknown.setdefault(topic, "no server is running")
 
 
 def _requests_certificate(node: RecordedNode) -> bool:

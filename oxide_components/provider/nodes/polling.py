@@ -38,12 +38,13 @@ def wait_for(
     reason: Callable[[], str | None],
     revive: Callable[[], object] = lambda: None,
     cause: Callable[[], str] = lambda: "",
+    fix: Callable[[], str] = lambda: "",
 ) -> None:
     """
     Poll like `wait_until`, but keep waiting while the Kubernetes or Talos API is unreachable.
 
     Once a minute, `revive` restarts failed services, and `cause` explains the delay for the
-    progress message. `cause` is also added to the timeout error.
+    progress message. The timeout error has `cause` too, and then `fix`.
     """
     next_revival = time.monotonic() + REVIVAL_INTERVAL
     last = ""
@@ -65,7 +66,9 @@ def wait_for(
 
     def explained() -> str:
         explanation = cause()
-        return f"; {explanation}" if explanation and explanation not in last else ""
+        text = f"; {explanation}" if explanation and explanation not in last else ""
+        advice = fix()
+        return f"{text}. {advice}" if advice else text
 
     wait_until(what, urn, timeout, reason_to_wait, interval=1, hint=explained)
 

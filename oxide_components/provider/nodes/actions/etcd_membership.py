@@ -103,4 +103,5 @@ def clear_stale_member(talosctl: Talosctl, props: NodeInputs) -> None:
         return None
 
     if others:
-        wait_for(f"{name} to join etcd", urn, props.node_timeout, reason)
+        fix = "A member that hangs needs a reboot: `oxide diagnose` shows the command"
+        wait_for(f"{name} to join etcd", urn, props.node_timeout, reason, fix=lambda: fix)

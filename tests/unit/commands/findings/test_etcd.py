@@ -1,5 +1,12 @@
 """`oxide diagnose` distinguishes etcd's alarms from a lost quorum."""
 
+import json
+import time
+
+import pytest
+
+from oxide_components.commands.survey import cluster
+from tests.support.scripted_talosctl import HANG
 from tests.support.surveyed_cluster import NAMES, SurveyedCluster
 
 FULL = "memberID:11 alarm:NOSPACE , memberID:12  alarm:NOSPACE"
@@ -42,6 +49,35 @@ def test_an_alarm_does_not_hide_a_lost_quorum(demo: SurveyedCluster) -> None:
     _set_etcd_status(demo, "2.1 GB", "300 MB", f"etcdserver: no leader, {FULL}")
 
     assert "has no quorum" in demo.findings()["etcd"]
+
+
+def test_a_stuck_learner_is_no_lost_quorum(demo: SurveyedCluster) -> None:
+    demo.machine("demo-cp-2")["status"] = {"LEARNER": "true"}
+    demo.machine("demo-cp-3")["status"] = {"LEADER": "0"}
+    findings = demo.findings()
+
+    assert "etcd" not in findings
+    assert "`talosctl -n 10.0.0.12 reboot`" in findings["demo-cp-2"]
+
+
+@pytest.mark.slow
+def test_a_hanging_member_does_not_make_the_others_time_out(
+    demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    check_health = cluster.check_health
+
+    def check_later(*arguments) -> None:
+        # The deadlines of the Talos and Kubernetes clients differ by milliseconds.
+        time.sleep(0.5)
+        check_health(*arguments)
+
+    monkeypatch.setattr(cluster, "check_health", check_later)
+    monkeypatch.setattr(cluster, "_AFTER_ANSWER", 2)
+    demo.machine("demo-cp-2")["responses"] = {"etcd status": HANG}
+
+    _, text = demo.run("status", "--json", "--timeout=3")
+
+    assert "timed out" not in [finding["problem"] for finding in json.loads(text)["findings"]]
 
 
 def test_each_alarm_is_a_finding(demo: SurveyedCluster) -> None:
