@@ -156,6 +156,8 @@ def _health(survey: Survey, report: NodeReport) -> Iterator[Finding]:
             f"run `{registration_command(name, report.address)}`, and look at "
             f"`{talosctl} logs kubelet` if that does not help"
         )
+        if seen.is_talos_silent and report.recorded:
+            step = f"its Talos API does not answer. {_restart_advice(survey, report)}"
         yield Finding(name, "its server is running, but it has no Node object in Kubernetes", step)
     elif report.unhealthy and not (seen.has_etcd_alarm and report.unhealthy.startswith("etcd:")):
         step = f"look at `{talosctl} dmesg` and `{talosctl} service kubelet`"

@@ -686,6 +686,16 @@ def test_a_config_that_talos_cannot_apply_is_reported_for_its_node(demo: Surveye
     assert findings[CP_2].startswith("warning: Talos cannot apply a kernel parameter")
 
 
+def test_a_worker_that_never_booted_gets_no_talosctl_command(demo: SurveyedCluster) -> None:
+    del demo.kubernetes.objects[f"/api/v1/nodes/{WORKER_1}"]
+    assert "service kubelet restart" in demo.findings()[WORKER_1]
+
+    demo.machine(WORKER_1)["refuses"] = True
+    finding = demo.findings()[WORKER_1]
+    assert "hcloud server reset" in finding
+    assert "talosctl" not in finding
+
+
 def test_an_api_server_without_a_container_is_reported(demo: SurveyedCluster) -> None:
     demo.kubernetes.unreachable |= {f"https://{host}:6443" for host in demo.hosts}
     demo.machine(CP_1)["containers"] = []
