@@ -10,6 +10,12 @@ from .rollout_status import AGENTS, Obstacle
 
 _MOST_SHOWN: Final = 3
 
+# A kubelet that requests a signed serving certificate gets none until Cilium works.
+_WITHOUT_KUBECTL: Final = (
+    " If kubectl cannot read the log, find the container with `talosctl -n NODE containers -k`, and "
+    "run `talosctl -n NODE logs -k ID`."
+)
+
 
 def summary(remaining: Sequence[Obstacle]) -> str:
     texts = [obstacle.text for obstacle in remaining[:_MOST_SHOWN]]
@@ -22,13 +28,16 @@ def failure_advice(awaited: Sequence[Obstacle], desired_nodes: Collection[str]) 
     if lost := _down_nodes(awaited):
         return _lost_nodes_advice(lost, desired_nodes)
     command = "oxide diagnose"
+    otherwise = ""
     if awaited:
         first = awaited[0]
         describe = f"kubectl -n {first.workload.namespace} describe {first.workload}".lower()
         command = first.pod.inspection_command if first.pod else describe
+        if first.pod and str(first.workload) == AGENTS:
+            otherwise = _WITHOUT_KUBECTL
     return (
-        f"For details, run `{command}`. Fix the cause, or revert your change to the settings. "
-        "Then run `pulumi up`"
+        f"For details, run `{command}`.{otherwise} Fix the cause, or revert your change to the "
+        "settings. Then run `pulumi up`"
     )
 
 
