@@ -18,7 +18,7 @@ _COMMAND = re.compile(rf"`({_TOOL} [^`]*)`|(?<=: )((?:pulumi|kubectl|hcloud|oxid
 
 _NOT_FOLLOWED = (
     # They only show something, or name the step that was interrupted.
-    r"talosctl( -n \S+)? (dmesg|service|logs \S+|etcd status)",
+    r"talosctl( -n \S+)? (dmesg|service|service etcd|logs \S+|etcd status)",
     r"talosctl (apply-config|upgrade|upgrade-k8s|reboot|reset|etcd|image)",
     r"kubectl( -n \S+)? (get|logs|describe) .*",
     r"oxide (status|diagnose)",

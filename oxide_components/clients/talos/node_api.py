@@ -54,6 +54,8 @@ class Service:
     """
     awaits_config: bool = False
     """Whether the service of a system extension waits for its ExtensionServiceConfig."""
+    is_crashing: bool = False
+    """Whether the service has exited, and waits for Talos to start it again."""
 
     @property
     def is_running(self) -> bool:
@@ -84,6 +86,7 @@ def _service(state: str, event: str) -> Service:
         event=event,
         is_given_up=state == "Failed" and "run pre stage" in event,
         awaits_config=state == "Waiting" and "extension service config" in event,
+        is_crashing=state == "Waiting" and "going to restart" in event,
     )
 
 

@@ -40,6 +40,18 @@ def startup_obstacle(node: TalosNode, *, is_control_plane: bool) -> str:
     return ""
 
 
+def may_lack_kubernetes_images(node: TalosNode) -> bool:
+    """Return whether a control plane is still without a kubelet, or an API server's container."""
+    with suppress(TalosError):
+        if any(failure.is_repeated for failure in failures_of(node)):
+            return False
+        kubelet = node.service("kubelet")
+        if not kubelet.is_running:
+            return kubelet.is_given_up or kubelet.state == "Preparing"
+        return all(name != "kube-apiserver" for _, name, _ in _containers(node))
+    return False
+
+
 def running_api_server(node: TalosNode) -> str:
     """Return the ID of the node's running kube-apiserver container, or "" if Talos shows none."""
     with suppress(TalosError):

@@ -28,6 +28,7 @@ from oxide_components.errors import listed
 
 from .etcd import etcd_findings
 from .finding import Consequence, Finding, Severity
+from .first_run import first_run_findings
 from .hetzner import firewall_findings, removed_pool_findings, server_findings, stock_findings
 from .last_update import with_last_update
 from .load_balancer import load_balancer_findings
@@ -74,7 +75,7 @@ def findings(
     # Skip these checks if credentials have expired. They would only report that nothing responds,
     # and the expired credentials are already reported as the cause.
     if not any(map(has_expired, configs.values())):
-        all_findings += access_findings(survey)
+        all_findings += [*access_findings(survey), *first_run_findings(survey)]
         changing = survey.changing_nodes
         checks = [etcd_findings] if survey.is_bootstrapped else []
         for check in (*checks, secret_findings, health_findings, silent_findings, address_findings):

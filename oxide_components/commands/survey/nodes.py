@@ -14,7 +14,7 @@ from oxide_components.clients.talos.boot import RUNNING, UnfinishedBoot, explain
 from oxide_components.clients.talos.controllers import Section
 from oxide_components.clients.talos.many_nodes import TalosNodes
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.startup import stopped_component
+from oxide_components.clients.talos.startup import may_lack_kubernetes_images, stopped_component
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.clients.talos.volume_status import VolumeStatus
 from oxide_components.commands.state.recorded_cluster import RecordedNode
@@ -47,6 +47,10 @@ class NodeReport:
     """The parts of its machine config that Talos cannot apply."""
     stopped_component: str = ""
     """Read only from a control plane that is not Ready, but whose etcd works."""
+    may_lack_images: bool = False
+    """Read like `stopped_component`."""
+    etcd_crash: str = ""
+    """The last event of an etcd that keeps exiting."""
     member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
     """The last event of each failed service that Talos no longer restarts, by service name."""
@@ -214,7 +218,10 @@ class NodeSurvey:
             with suppress(TalosError):
                 if (service := machine.service(name)).is_given_up:
                     report.given_up[name] = service.event
+                elif name == "etcd" and service.is_crashing:
+                    report.etcd_crash = service.event
         if report.observed.is_voting and not report.is_ready:
+            report.may_lack_images = may_lack_kubernetes_images(machine)
             with suppress(TalosError):
                 report.stopped_component = stopped_component(machine)
 

@@ -1,6 +1,6 @@
 """The `ApiGate` resource, on which resources that need the Kubernetes API depend."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -21,6 +21,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons.addon_guard import switch_off_refusals
+from oxide_components.provider.nodes.connection import missing_images_advice
 from oxide_components.provider.nodes.polling import no_server_reason, wait_for
 
 from .api_gate_props import ApiGateProps
@@ -57,7 +58,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
     def create(self, props: ApiGateProps) -> ApiGateProps:
         api = KubernetesApi(props.kubeconfig)
         # Wait for the first control plane: the providers in the user's program connect to it.
-        _wait_for_any(api, api.servers[:1], props)
+        _wait_for_any(api, api.servers[:1], props, fix=partial(_way_out, props))
         if props.restore_from:
             delete_stale_objects(api, props)
         return replace(props, serving=api.servers[0])
@@ -106,13 +107,19 @@ def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:
     return bool(news.restore_from) or olds.addons != news.addons
 
 
-def _wait_for_any(api: KubernetesApi, servers: Sequence[str], props: ApiGateProps) -> None:
+def _wait_for_any(
+    api: KubernetesApi,
+    servers: Sequence[str],
+    props: ApiGateProps,
+    fix: Callable[[], str] = lambda: "",
+) -> None:
     def reason() -> str | None:
         why = api.not_ready_reason(servers[0])
         return None if why is None or first_ready(api, servers[1:]) else why
 
     what = f"the Kubernetes API at {servers[0]}"
-    wait_for(what, props.urn, API_TIMEOUT, reason, cause=partial(_obstacle, props, first_times={}))
+    cause = partial(_obstacle, props, first_times={})
+    wait_for(what, props.urn, API_TIMEOUT, reason, cause=cause, fix=fix)
 
 
 def _announce_renewal(olds: ApiGateProps, news: ApiGateProps) -> None:
@@ -137,6 +144,17 @@ def _obstacle(props: ApiGateProps, first_times: dict[str, str]) -> str:
         watch.refuse_lasting(watch.failures)
         blocked = blocked_reason(machine, node.public_address if node.is_public else "")
         return blocked or startup_obstacle(machine, is_control_plane=True)
+
+
+def _way_out(props: ApiGateProps) -> str:
+    """Advise no destroy in a restore, whose cluster has run before, or for a blocked address."""
+    if props.restore_from or (node := props.control_plane) is None:
+        return ""
+    with Talosctl(props.talosconfig) as talosctl:
+        machine = TalosNode(talosctl, node.name, node.private_address, [node])
+        if blocked_reason(machine, node.public_address if node.is_public else ""):
+            return ""
+        return missing_images_advice(machine)
 
 
 class ApiGate(Resource[ApiGateProps], KnowsReleases, life_cycle=ApiGateLifeCycle):

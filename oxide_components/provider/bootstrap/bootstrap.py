@@ -39,7 +39,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import attached
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import journal
-from oxide_components.provider.nodes.connection import DESTROY
+from oxide_components.provider.nodes.connection import DESTROY, missing_images_advice
 from oxide_components.provider.nodes.polling import revive_kubelet, wait_for
 from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.provider.teardown.stack_objects import destroys_cluster
@@ -71,6 +71,11 @@ _MAYBE_NOT_BOOTED = (
     ". If a server's console at Hetzner shows that Talos still does not boot, set a different "
     "controlPlaneServerType and run `pulumi up` again. If a patch or the image is the cause, "
     f"{DESTROY}. Create it again with the corrected settings"
+)
+
+_SEE_ETCD = (
+    'For details, run `eval "$(oxide access)"` and `talosctl -n {address} service etcd`. '
+    "Fix the cause, and run `pulumi up` again"
 )
 
 _CLEAN_UP = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
@@ -266,6 +271,7 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
         reason=lambda: _no_member_reason(talosctl, nodes if data_holder else [first]),
         revive=lambda: None if data_holder else _retry_failed_bootstrap(talosctl, machine, props),
         cause=lambda: _stop_if_blocked(machine, first),
+        fix=lambda: _SEE_ETCD.format(address=first.private_address),
     )
     # Wait for the kubelet, which starts the API server that the rest of the run needs.
     wait_for(
@@ -274,6 +280,7 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
         BOOT_TIMEOUT,
         reason=lambda: _no_kubelet_reason(machine),
         revive=lambda: revive_kubelet(machine, props.urn),
+        fix=lambda: "" if props.restore_from else missing_images_advice(machine),
     )
     if props.restore_from and data_holder is None:
         # Wait for all members here: if a restore reuses the existing servers, no other resource

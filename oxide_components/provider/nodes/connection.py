@@ -11,11 +11,14 @@ from oxide_components.clients.kubernetes.api import (
     KubernetesApi,
 )
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.startup import may_lack_kubernetes_images
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import UntouchedError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
+from oxide_components.provider.machine_config.config_diff import api_server_tag
 
 RESTORE = "restore an etcd snapshot (docs/restore.md, 'All control planes are lost')"
 DESTROY = (
@@ -24,6 +27,18 @@ DESTROY = (
 )
 """Advice for a cluster that has never started."""
 NEVER_UP = f"If the cluster has never started, either restore the previous node count or {DESTROY}"
+NO_IMAGES = (
+    "If that version has no images, a corrected kubernetesVersion cannot reach a cluster "
+    f"that has never started. In that case, {DESTROY}. Create it again with the corrected version"
+)
+
+
+def missing_images_advice(machine: TalosNode) -> str:
+    """Return the way out for a new cluster whose first control plane may lack its images."""
+    with suppress(TalosError):
+        if may_lack_kubernetes_images(machine):
+            return f"{machine.name} has Kubernetes {api_server_tag(machine.config())}. {NO_IMAGES}"
+    return ""
 
 
 def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[list[Endpoint], str]:

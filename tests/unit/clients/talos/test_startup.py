@@ -2,6 +2,7 @@
 
 import sys
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -137,22 +138,75 @@ def test_a_running_or_unreachable_node_has_no_startup_obstacle(talos: Answers) -
     assert _obstacle(talos({})) == ""
 
 
-def test_an_api_startup_timeout_includes_the_cause(
-    talos: Answers, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def new_gate(monkeypatch: pytest.MonkeyPatch) -> ApiGateProps:
+    """The gate of a cluster whose Kubernetes API never answers."""
+
     class Refusing:
         servers = ("https://192.0.2.1:6443",)
 
         def not_ready_reason(self, _server: str) -> str:
             return "connection refused"
 
-    talos(CRASHING)
     monkeypatch.setattr(api_gate, "API_TIMEOUT", 0)
     monkeypatch.setattr(api_gate, "KubernetesApi", lambda _kubeconfig: Refusing())
-    props = ApiGateProps(cluster_name="demo", kubeconfig=KUBECONFIG, control_plane=NODE)
+    return ApiGateProps(cluster_name="demo", kubeconfig=KUBECONFIG, control_plane=NODE)
+
+
+def test_an_api_startup_timeout_includes_the_cause(talos: Answers, new_gate: ApiGateProps) -> None:
+    talos(CRASHING)
 
     with pytest.raises(OxideError, match="connection refused; kube-apiserver exits on demo-cp-1"):
-        api_gate.ApiGateLifeCycle().create(props)
+        api_gate.ApiGateLifeCycle().create(new_gate)
+
+
+NO_API_SERVER = {
+    **CRASHING,
+    "logs controller-runtime": "",
+    "containers": "",
+    "get machineconfig v1alpha1 -o yaml": (
+        "spec: 'cluster: {apiServer: {image: registry.k8s.io/kube-apiserver:v1.36.99}}'"
+    ),
+}
+
+
+@pytest.mark.parametrize(
+    ("answers", "restore_from", "is_advised"),
+    [
+        ({}, None, True),
+        ({"service kubelet": service_text("Failed to run pre stage: not found")}, None, True),
+        ({}, "./etcd.db", False),
+        ({"containers": containers("CONTAINER_RUNNING")}, None, False),
+        ({"containers": containers("CONTAINER_EXITED")}, None, False),
+        ({"containers": "error: no route to host"}, None, False),
+        ({"service kubelet": NO_TIME}, None, False),
+        ({"logs controller-runtime": "\n".join(attempt(KUBELET, "typo"))}, None, False),
+    ],
+    ids=["no container", "no kubelet", "restore", "firewall", "crash", "silent", "time", "patch"],
+)
+def test_a_destroy_is_advised_only_for_a_new_cluster_that_may_lack_its_images(
+    talos: Answers,
+    new_gate: ApiGateProps,
+    answers: dict[str, str],
+    restore_from: str | None,
+    is_advised: bool,
+) -> None:
+    talos(NO_API_SERVER | answers)
+
+    with pytest.raises(OxideError) as caught:
+        api_gate.ApiGateLifeCycle().create(replace(new_gate, restore_from=restore_from))
+
+    assert ("`pulumi destroy`" in str(caught.value)) == is_advised
+    assert ("has Kubernetes v1.36.99" in str(caught.value)) == is_advised
+
+
+def test_no_destroy_is_advised_once_the_api_has_answered(
+    talos: Answers, new_gate: ApiGateProps
+) -> None:
+    talos(NO_API_SERVER)
+
+    with pytest.raises(OxideError, match=r"whether its image can be pulled$"):
+        api_gate.ApiGateLifeCycle().update(new_gate, replace(new_gate, addons=["csi"]))
 
 
 def test_a_config_that_talos_cannot_apply_is_named_without_its_values(talos: Answers) -> None:

@@ -384,6 +384,26 @@ def test_the_bootstrap_is_not_retried_with_existing_data_or_a_corrupt_snapshot(
     assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
 
+def test_a_first_kubelet_without_an_image_names_the_way_out(talos: FakeTalos) -> None:
+    answers = {
+        **_answers(EMPTY),
+        "10.0.0.11 service kubelet": service_text(NO_IMAGE),
+        "10.0.0.11 logs controller-runtime": "",
+        "10.0.0.11 get machineconfig v1alpha1 -o yaml": "spec: '{}'",
+    }
+    talos.answer(answers)
+
+    with pytest.raises(OxideError, match=r"kubelet is not running.*`pulumi destroy`"):
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
+
+
+def test_an_etcd_that_does_not_start_names_the_commands_that_show_why(talos: FakeTalos) -> None:
+    talos.answer(_answers(EMPTY), pulls_that_fail=1)
+
+    with pytest.raises(OxideError, match=r"oxide access.*`talosctl -n 10.0.0.11 service etcd`"):
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
+
+
 def test_the_bootstrap_restarts_a_failed_kubelet_on_the_first_control_plane(
     talos: FakeTalos, long_timeouts: None, messages: list[str]
 ) -> None:

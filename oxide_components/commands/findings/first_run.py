@@ -1,0 +1,34 @@
+"""Detects why a new cluster's etcd or Kubernetes API has not started."""
+
+from collections.abc import Iterator
+
+from oxide_components.commands.survey.cluster import Survey
+from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.provider.nodes.connection import NO_IMAGES
+
+from .etcd import given_up_finding
+from .finding import Finding
+
+
+def first_run_findings(survey: Survey) -> Iterator[Finding]:
+    if survey.cluster.outputs["kubeconfig"]:
+        return
+    for node in survey.nodes:
+        if _keeps_old_version(survey, node):
+            problem = f"has not started Kubernetes {node.api_server_tag}, its first version"
+            step = f"look at `talosctl -n {node.address} logs kubelet`. {NO_IMAGES}"
+            yield Finding(node.name, problem, step)
+        elif node.etcd_crash:
+            step = f"look at `talosctl -n {node.address} logs etcd`. Fix the cause, and run `pulumi up`"
+            yield Finding(node.name, f"etcd keeps exiting: {node.etcd_crash}", step)
+        elif "etcd" in node.given_up and not survey.is_bootstrapped:
+            yield given_up_finding(survey, node)
+
+
+def _keeps_old_version(survey: Survey, node: NodeReport) -> bool:
+    """Return whether a changed kubernetesVersion cannot reach a node that may lack its images."""
+    # A restore's cluster has run before. Only a recorded bootstrap shows that this is none.
+    is_new = any(not inputs.get("restore_from") for inputs in survey.cluster.inputs("Bootstrap"))
+    if not (is_new and node.recorded and node.may_lack_images):
+        return False
+    return node.api_server_tag not in ("", f"v{node.recorded.kubernetes_version}")
