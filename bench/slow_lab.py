@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from lab.instance import Lab, running
-from tests.support.vault import vault
+from tests.support.fakes.servers.vault import vault
 
 BOOT_SECONDS = 40
 """Boot time of a server, close to that of Talos in a cloud. LAB_BOOT_SECONDS overrides it."""

@@ -17,7 +17,7 @@ from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.common.facts import versions
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack
-from tests.support.vault import vault
+from tests.support.fakes.servers.vault import vault
 
 from .svg import svg
 from .terminal import Terminal

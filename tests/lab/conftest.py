@@ -17,7 +17,7 @@ from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.packages import copied_package, git_repository, git_server
 from tests.lab.helpers.stacks import Stack, make_stack
 from tests.support import ROOT
-from tests.support.vault import vault
+from tests.support.fakes.servers.vault import vault
 
 
 @pytest.fixture(scope="session")

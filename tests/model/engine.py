@@ -21,7 +21,7 @@ from pulumi.output import UNKNOWN
 from oxide_components.common.process.progress import is_interrupted
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.errors import OxideError
-from tests.support.dict_life_cycle import LIFE_CYCLES, new_run
+from tests.support.fakes.pulumi.dict_life_cycle import LIFE_CYCLES, new_run
 
 from .cloud import REPLACED_FOR, Cloud, CloudError, VanishedError
 from .desired_settings import CLUSTER, node_of

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import credentials
-from tests.support.fake_cluster import _local_volume
+from tests.support.fakes.nodes.cluster import _local_volume
 
 from . import workloads
 from .machine_config_text import kubelet_version

@@ -8,7 +8,7 @@ from typing import Self
 
 from oxide_components.clients.talos.talosctl import NoAnswerError, TalosError
 from tests.support.etcd_files import etcd_snapshot
-from tests.support.fake_cluster import _table, service_text
+from tests.support.fakes.nodes.cluster import _table, service_text
 from tests.support.recording import KUBECONFIG
 
 from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes

@@ -9,7 +9,7 @@ from unittest.mock import patch
 from oxide_components.commands import __main__ as command_line
 from oxide_components.commands import dispatch
 from oxide_components.commands.replace import command  # noqa: F401  the fakes reach only loaded modules
-from tests.support.dict_life_cycle import new_run
+from tests.support.fakes.pulumi.dict_life_cycle import new_run
 
 from .program import Goal
 from .state import Cli, Run

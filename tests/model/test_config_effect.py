@@ -7,7 +7,7 @@ import pytest
 
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions.config_effect import ConfigEffect
-from tests.support.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
+from tests.support.fakes.nodes.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
 
 from .desired_settings import ClusterSpec
 from .fake_talosctl import FakeTalosctl

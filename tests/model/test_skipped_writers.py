@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
 
 from .desired_settings import CLUSTER, Pool, node_of
 from .life import Faults

@@ -20,11 +20,11 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.support import recording
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.engine import Engine
+from tests.support.fakes.nodes.removal_cluster import removal_cluster, roster_props, start_run
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.engine import Engine
 from tests.support.recording import JOIN, Recorder, Registration, record, resolve
 from tests.support.released import MOVED_TO_NODE, VERSIONS, golden
-from tests.support.removal_cluster import removal_cluster, roster_props, start_run
 from tests.support.state_shape import cluster, incompatible_properties, merged, shape
 
 RELEASED_STATE: Mapping[str, dict[str, Any]] = {

@@ -13,9 +13,9 @@ import pytest
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components import ClusterArgs, JoinArgs
+from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster, set_date
+from tests.support.fakes.nodes.running_cluster import RunningCluster
 from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
-from tests.support.running_cluster import RunningCluster
-from tests.support.surveyed_cluster import SurveyedCluster, set_date
 
 
 @pytest.fixture(autouse=True, scope="session")

@@ -13,8 +13,8 @@ from oxide_components.own_command import command, installed_command, spelled
 from oxide_components.provider.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
 from oxide_components.redaction import show
 from tests.support.certificates import kubeconfig, talosconfig
-from tests.support.engine import Engine, FailedError
-from tests.support.surveyed_cluster import SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 
 
 def _touch(file: Path) -> None:

@@ -20,7 +20,7 @@ from oxide_components.engine.properties import SECRET, load
 from oxide_components.engine.resource import Resource
 from oxide_components.provider.resource_types import LIFE_CYCLES, RESOURCES
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import with_placeholders
+from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 from tests.support.recording import record
 
 _TOY = """

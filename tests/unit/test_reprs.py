@@ -17,7 +17,7 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import Problem
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.run_data.handovers import OlderRecord
-from tests.support.dict_life_cycle import with_placeholders
+from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 
 
 @pytest.mark.parametrize(

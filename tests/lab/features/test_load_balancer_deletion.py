@@ -18,7 +18,7 @@ from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 from tests.support.hetzner_steps import api_error_code, client, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]

@@ -10,7 +10,7 @@ from shutil import copytree
 
 from lab import paths
 from oxide_components.common.facts.versions import DEFAULT_CILIUM_VERSION
-from tests.support.serving import serving
+from tests.support.fakes.servers.serving import serving
 
 _CHART = paths.ROOT / "lab" / "charts" / "cilium"
 

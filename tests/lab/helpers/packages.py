@@ -11,7 +11,7 @@ from pathlib import Path
 
 from oxide_components.commands.manual import pages
 from tests.support import ROOT
-from tests.support.serving import serving
+from tests.support.fakes.servers.serving import serving
 
 
 def copied_package(folder: Path) -> Path:

@@ -15,7 +15,7 @@ from lab.instance import Lab, running
 from lab.tools.real_nodes import missing
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack, make_stack
-from tests.support.vault import vault
+from tests.support.fakes.servers.vault import vault
 
 _MISSING = missing()
 

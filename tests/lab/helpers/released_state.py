@@ -25,9 +25,9 @@ from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.stacks import Stack
 from tests.support import ROOT
+from tests.support.fakes.servers.vault import vault
 from tests.support.released import LAST, MOVED_TO_NODE, WHEELS, golden
 from tests.support.state_shape import cluster, incompatible_properties, shape_of_state
-from tests.support.vault import vault
 
 WITH_OLD_FLAG = ("0.1.0", "0.2.0")
 """Releases that set a flag that the controller manager rejects on Talos 1.14, their default."""

@@ -17,7 +17,7 @@ from hcloud import Client
 from lab import orphans
 from lab.instance import Lab
 from lab.program import copy_program
-from tests.support import vault
+from tests.support.fakes.servers import vault
 
 _SUMMARY = re.compile(
     r"^\s+[+~\-> ]*(\d+) (created|updated|deleted|replaced|unchanged)\b", re.MULTILINE

@@ -11,7 +11,7 @@ from oxide_components.components.assembly import resource_args
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.engine import Engine, FailedError
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.stack_values import raw
 
 

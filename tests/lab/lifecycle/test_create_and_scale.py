@@ -32,8 +32,9 @@ from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.nodes.connection import issued_kubeconfig
 from tests.lab.helpers.stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, run_shell
-from tests.support import ROOT, recipes, vault
+from tests.support import ROOT, recipes
 from tests.support.documented_commands import run_order, runnable
+from tests.support.fakes.servers import vault
 from tests.support.sdk import SDK_LABELS_FRAMES
 
 NODES = ["prod-cp-1", "prod-cp-2", "prod-cp-3", "prod-worker-1", "prod-worker-2"]

@@ -42,7 +42,7 @@ from tests.lab.helpers.upgrade_results import (
     touched,
     unfinished,
 )
-from tests.support.object_storage import (
+from tests.support.fakes.servers.object_storage import (
     ACCESS_KEY,
     REGION,
     SECRET_KEY,

@@ -28,7 +28,7 @@ from tests.lab.helpers.documented_restore import (
 )
 from tests.lab.helpers.restore_reader import RECONNECTED, VERIFIED, Reader
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack
-from tests.support.object_storage import (
+from tests.support.fakes.servers.object_storage import (
     ACCESS_KEY,
     REGION,
     SECRET_KEY,

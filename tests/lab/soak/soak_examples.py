@@ -15,7 +15,12 @@ from tests.lab.helpers.examples import CHARTS, EXAMPLES, readme_commands, web_st
 from tests.lab.helpers.packages import copied_package
 from tests.lab.helpers.stacks import Stack, run_shell
 from tests.support import ROOT, production_example
-from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
+from tests.support.fakes.servers.object_storage import (
+    ACCESS_KEY,
+    REGION,
+    SECRET_KEY,
+    object_storage,
+)
 
 ADDONS = {
     "addons.cloudController.chart": CHARTS / "hcloud-cloud-controller-manager",

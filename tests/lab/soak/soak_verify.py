@@ -24,7 +24,7 @@ from tests.lab.helpers.verify_command import (
     run_fix,
     verify,
 )
-from tests.support.object_storage import (
+from tests.support.fakes.servers.object_storage import (
     ACCESS_KEY,
     REGION,
     SECRET_KEY,

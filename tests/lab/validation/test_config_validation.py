@@ -20,7 +20,7 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.stack_file import StackFile
 from tests.lab.helpers.validated_identity import Stack, identity_inputs, stack
-from tests.support.engine import Engine
+from tests.support.fakes.pulumi.engine import Engine
 from tests.support.patch_settings import (
     TAINT,
     TAINTS,

@@ -11,8 +11,8 @@ from oxide_components.clients.hetzner.api import explained
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.errors import OxideError
 from oxide_components.provider.identity import admin_address
-from tests.support.serving import serving
-from tests.support.tls import enable_tls, new_certificate
+from tests.support.fakes.servers.serving import serving
+from tests.support.fakes.servers.tls import enable_tls, new_certificate
 
 ADDRESS = "93.184.216.34"
 

@@ -17,9 +17,9 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.backups import object_storage
 from oxide_components.provider.hetzner import image_builder
 from tests.support.certificates import kubeconfig
-from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage
-from tests.support.serving import serving
-from tests.support.tls import enable_tls, new_certificate, server_context
+from tests.support.fakes.servers.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage
+from tests.support.fakes.servers.serving import serving
+from tests.support.fakes.servers.tls import enable_tls, new_certificate, server_context
 
 TIMEOUT = 60
 

@@ -17,8 +17,8 @@ from oxide_components.common.facts import naming
 from oxide_components.provider.hetzner import temporary_access
 from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
 from oxide_components.provider.identity import admin_address
+from tests.support.fakes.commands.surveyed_cluster import NAMES, SurveyedCluster
 from tests.support.hetzner_steps import new_server
-from tests.support.surveyed_cluster import NAMES, SurveyedCluster
 
 RUNNER = "93.184.216.34"
 OTHER = "198.51.100.9"

@@ -9,7 +9,7 @@ import yaml
 from oxide_components.commands.access import secrets
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.errors import OxideError
-from tests.support.surveyed_cluster import SECRETS
+from tests.support.fakes.commands.surveyed_cluster import SECRETS
 
 NAMES = ("os", "k8s", "k8s_aggregator")
 NEW = {name: {"cert": f"new-{name}", "key": f"new-{name}-key"} for name in NAMES}

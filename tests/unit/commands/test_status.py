@@ -24,11 +24,17 @@ from oxide_components.components.assembly import resource_args
 from oxide_components.provider.hetzner.server_types import ServerTypesProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import date_in, kubeconfig, talosconfig
-from tests.support.controller_log import KUBELET, TYPO, attempt
+from tests.support.fakes.commands.surveyed_cluster import (
+    NAMES,
+    NOT_READY,
+    SECRETS,
+    SurveyedCluster,
+    set_date,
+)
+from tests.support.fakes.kubernetes.stored_objects import APPS
+from tests.support.fakes.nodes.controller_log import KUBELET, TYPO, attempt
 from tests.support.hetzner_steps import new_server
 from tests.support.stack_values import raw
-from tests.support.stored_objects import APPS
-from tests.support.surveyed_cluster import NAMES, NOT_READY, SECRETS, SurveyedCluster, set_date
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
 NO_IMAGE = "Failed to run pre stage: no image"

@@ -17,9 +17,9 @@ from oxide_components.commands.report_blocks import Line, Table
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.terminal import print_report
 from tests.support import ROOT
+from tests.support.fakes.commands.surveyed_cluster import NOT_READY
+from tests.support.fakes.commands.verified_cluster import VerifiedCluster
 from tests.support.previews import FOLDER
-from tests.support.surveyed_cluster import NOT_READY
-from tests.support.verified_cluster import VerifiedCluster
 
 GREEN = "green"
 YELLOW = "brown"

@@ -14,8 +14,8 @@ from oxide_components.provider.addons.gateway_api import unavailable_reason
 from oxide_components.provider.backups.etcd_snapshot import make_directory
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT
+from tests.support.fakes.servers.serving import serving_files
 from tests.support.recording import record
-from tests.support.serving import serving_files
 from tests.support.stack_values import raw
 
 BUCKET = {"endpoint": "https://s3.example.com", "bucket": "etcd"}

@@ -24,7 +24,7 @@ from oxide_components.provider.identity import admin_address, cluster_identity
 from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.provider.identity.temporary_address import detection_refusal
 from oxide_components.settings.cluster_config import ClusterConfig
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client
 from tests.support.recording import Recorder, record
 from tests.support.stack_values import raw

@@ -19,10 +19,10 @@ from oxide_components.provider.nodes import journal
 from oxide_components.provider.run_data.activity import Activity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import recording
-from tests.support.dict_life_cycle import this_run
-from tests.support.fake_hetzner import refused
+from tests.support.fakes.nodes.hetzner_server import refused
+from tests.support.fakes.nodes.running_cluster import NodeWithConfig, RunningCluster
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
 from tests.support.recording import JOIN, Recorder
-from tests.support.running_cluster import NodeWithConfig, RunningCluster
 
 NODE = "oxide:index:Node"
 WORKER = "demo-worker-1"

@@ -5,7 +5,7 @@ import pytest
 from oxide_components.engine import refused_destroy
 from oxide_components.engine.refused_destroy import explain_protection
 from oxide_components.engine.wording import worded
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 
 TERMINAL_WIDTH = 120
 

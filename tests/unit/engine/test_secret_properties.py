@@ -20,7 +20,7 @@ from oxide_components.plugin import Components, load_life_cycles
 from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.provider.rotation.authorities import Authorities
-from tests.support.dict_life_cycle import with_placeholders
+from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 from tests.support.recording import prepare, record, resolve, shared_loop
 
 CONFIDENTIAL = {

@@ -17,7 +17,7 @@ from oxide_components.commands.__main__ import main
 from oxide_components.engine import own_process, stack_traces, wording
 from oxide_components.provider.identity import cluster_identity
 from tests.support.composed_cluster import ADMINS
-from tests.support.engine import Engine, FailedError
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.recording import record_with_stack_traces
 
 pytestmark = pytest.mark.usefixtures("offline")

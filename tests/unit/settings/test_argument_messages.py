@@ -12,8 +12,8 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.component_arguments import POOL_SETTINGS, all_arguments
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from tests.support.bad_settings import BAD
+from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster
 from tests.support.stack_values import raw
-from tests.support.surveyed_cluster import SurveyedCluster
 
 UNCHANGED = (
     'the pod "podCidr" of cluster.clusterName has maxUnavailable 0 in its location; see '

@@ -20,8 +20,8 @@ from oxide_components.engine.stack_traces import limited_stack_traces
 from oxide_components.programs.program import cluster_of_stack
 from oxide_components.settings.catalogue import Hetzner
 from tests.support import ROOT
+from tests.support.fakes.commands.surveyed_cluster import set_date
 from tests.support.hetzner_steps import client
-from tests.support.surveyed_cluster import set_date
 
 STACKS = {file.stem: file for file in sorted((ROOT / "tests" / "corpus").glob("*.yaml"))}
 

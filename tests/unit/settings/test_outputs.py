@@ -11,8 +11,8 @@ import pytest
 
 import oxide_components as oxide
 from oxide_components.provider.hetzner.deletion_resource import Deletion
-from tests.support.engine import Engine, FailedError
 from tests.support.failed_program import program_failure
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.output_arguments import (
     PLANTED,
     cluster,

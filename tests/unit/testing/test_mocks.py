@@ -26,9 +26,9 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.common.mocked import is_offline
 from oxide_components.provider.identity import admin_address
 from tests.support import ROOT
+from tests.support.fakes.servers.serving import serving
 from tests.support.recipes import code
 from tests.support.recording import record
-from tests.support.serving import serving
 
 _, _, _SECTION = (ROOT / "docs" / "project.md").read_text().partition("## Testing your program")
 TEST, MOCKS = code(_SECTION, "python")

@@ -13,7 +13,7 @@ from requests import RequestException
 
 from oxide_components.clients.hetzner import api, client
 from oxide_components.clients.hetzner.client import hetzner_client
-from tests.support.serving import serving
+from tests.support.fakes.servers.serving import serving
 
 TOKEN = "planted"
 

@@ -13,7 +13,7 @@ from urllib3.exceptions import ConnectTimeoutError
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from tests.support.certificates import kubeconfig
-from tests.support.serving import serving
+from tests.support.fakes.servers.serving import serving
 
 _Answer = tuple[int, bytes] | Exception
 

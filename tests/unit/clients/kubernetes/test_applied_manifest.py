@@ -6,7 +6,7 @@ import yaml
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.applied_manifest import applied_manifest
 from tests.support.certificates import kubeconfig
-from tests.support.stored_objects import SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import SYSTEM, StoredObjects
 
 
 def config_map(name="options", **data):

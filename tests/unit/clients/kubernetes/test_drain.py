@@ -8,8 +8,8 @@ from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
 from oxide_components.clients.kubernetes.drain import VOLUME_TIMEOUT, drain, is_evictable
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from tests.support.clock import Clock
-from tests.support.stored_objects import NODES, StoredObjects
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
 
 NODE = "demo-worker-1"
 DEFAULT = "/api/v1/namespaces/default"

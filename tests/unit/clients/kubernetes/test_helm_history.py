@@ -10,8 +10,8 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS, HelmHistory
 from oxide_components.errors import OxideError
 from tests.support.certificates import kubeconfig
-from tests.support.helm_storage import SECRETS, Storage
-from tests.support.stored_objects import StoredObjects
+from tests.support.fakes.kubernetes.helm_storage import SECRETS, Storage
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
 
 BEGAN = datetime(2026, 1, 1, 12, 0, tzinfo=UTC)
 TIMEOUT = timedelta(minutes=15)

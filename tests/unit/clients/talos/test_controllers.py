@@ -4,7 +4,7 @@ import pytest
 
 from oxide_components.clients.talos.controllers import failures_in
 from oxide_components.clients.talos.talosctl import TalosError
-from tests.support.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
+from tests.support.fakes.nodes.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
 
 SERVICE = "k8s.KubeletServiceController"
 BAD_DURATION = (

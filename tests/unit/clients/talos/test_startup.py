@@ -16,8 +16,8 @@ from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import api_gate
 from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
-from tests.support.controller_log import KUBELET, attempt
-from tests.support.fake_cluster import service_text
+from tests.support.fakes.nodes.cluster import service_text
+from tests.support.fakes.nodes.controller_log import KUBELET, attempt
 from tests.support.recording import KUBECONFIG
 
 NODE = Endpoint(name="demo-cp-1", private_address="10.0.0.11", public_address="192.0.2.1")

@@ -8,7 +8,7 @@ from hcloud.server_types import ServerType
 
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.commands.survey.workloads import Backups
-from tests.support.surveyed_cluster import NAMES, NOT_READY, SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import NAMES, NOT_READY, SurveyedCluster
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
 

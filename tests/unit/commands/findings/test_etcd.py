@@ -6,8 +6,8 @@ import time
 import pytest
 
 from oxide_components.commands.survey import cluster
-from tests.support.scripted_talosctl import HANG
-from tests.support.surveyed_cluster import NAMES, SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import NAMES, SurveyedCluster
+from tests.support.fakes.nodes.scripted_talosctl import HANG
 
 FULL = "memberID:11 alarm:NOSPACE , memberID:12  alarm:NOSPACE"
 DEFRAG = " && ".join(f"talosctl -n 10.0.0.{last} etcd defrag" for last in (11, 12, 13))

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.fake_cluster import service_text
-from tests.support.scripted_talosctl import failure, output
-from tests.support.surveyed_cluster import KUBERNETES, NAMES, SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import KUBERNETES, NAMES, SurveyedCluster
+from tests.support.fakes.nodes.cluster import service_text
+from tests.support.fakes.nodes.scripted_talosctl import failure, output
 
 CP_1 = NAMES[0]
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from oxide_components.engine.life_cycle import INTERRUPTED
-from tests.support.surveyed_cluster import NAMES, NOT_READY, TALOS, SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import NAMES, NOT_READY, TALOS, SurveyedCluster
 
 CP_1, CP_2, CP_3, WORKER_1, WORKER_2 = NAMES
 NEW_TALOS = "v1.14.9"

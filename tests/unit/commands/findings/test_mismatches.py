@@ -6,7 +6,7 @@ import pytest
 from hcloud.load_balancers import LoadBalancerTarget
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
-from tests.support.shop import DRIVER, FIRST, NAME, PVS, SECOND, Shop
+from tests.support.fakes.kubernetes.shop import DRIVER, FIRST, NAME, PVS, SECOND, Shop
 
 UNLABELLED = {"cluster": None, "network": None}
 

@@ -9,7 +9,7 @@ from oxide_components.commands.findings.production import PAGE, RISKS
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT, production_example
 from tests.support.certificates import kubeconfig
-from tests.support.surveyed_cluster import NAMES, TALOS, SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import NAMES, TALOS, SurveyedCluster
 
 CRON_JOB = "kubernetes:batch/v1:CronJob"
 

@@ -21,8 +21,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.replacement import Loss
 from oxide_components.provider.nodes.rescheduling import Placement
 from tests.support import ROOT
+from tests.support.fakes.commands.surveyed_cluster import NOT_READY, SECRETS
 from tests.support.previews import FOLDER
-from tests.support.surveyed_cluster import NOT_READY, SECRETS
 
 REPORTS = ["diagnose", "diagnose --json", "status --timeout=20", "status --timeout=20 --json"]
 PLANS = ["plan", "plan --json", "plan --markdown"]

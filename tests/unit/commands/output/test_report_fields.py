@@ -14,9 +14,9 @@ from oxide_components.commands.survey import workloads
 from oxide_components.commands.verify.checks import Check, Result, Status
 from oxide_components.commands.verify.report import Report
 from oxide_components.provider.nodes.preview.announcement import Effect
+from tests.support.fakes.kubernetes.scheduling import node_object, pod_object
+from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
 from tests.support.previews import FOLDER
-from tests.support.scheduling import node_object, pod_object
-from tests.support.stored_objects import NODES, StoredObjects
 
 PODS = "/api/v1/namespaces/shop/pods"
 REBOOT = NodeStep("demo", "worker-1", "worker", "a change", Effect.REBOOTED)

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 import pytest
 
 from oxide_components.common.process import progress
-from tests.support.clock import Clock
-from tests.support.shop import Shop
-from tests.support.storage_controllers import StorageControllers
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.kubernetes.shop import Shop
+from tests.support.fakes.kubernetes.storage_controllers import StorageControllers
 
 
 @pytest.fixture

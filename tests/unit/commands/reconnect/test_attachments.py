@@ -6,9 +6,9 @@ import pytest
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.commands.reconnect.executor import TIMEOUT
-from tests.support.shop import DRIVER, FIRST, SECOND, SHOP
-from tests.support.stored_objects import LEASES
-from tests.support.surveyed_cluster import NOT_READY
+from tests.support.fakes.commands.surveyed_cluster import NOT_READY
+from tests.support.fakes.kubernetes.shop import DRIVER, FIRST, SECOND, SHOP
+from tests.support.fakes.kubernetes.stored_objects import LEASES
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from oxide_components.commands.volumes.unbound import EXCHANGE
-from tests.support.shop import CLAIMS, DRIVER, FIRST, PVS, SECOND, SHOP
-from tests.support.surveyed_cluster import NOT_READY
+from tests.support.fakes.commands.surveyed_cluster import NOT_READY
+from tests.support.fakes.kubernetes.shop import CLAIMS, DRIVER, FIRST, PVS, SECOND, SHOP
 
 PVC = "kubernetes:core/v1:PersistentVolumeClaim"
 

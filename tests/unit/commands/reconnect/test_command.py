@@ -12,9 +12,9 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.commands.volumes.unbound import EXCHANGE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
-from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
-from tests.support.stored_objects import LEASES, NODES
-from tests.support.surveyed_cluster import NOT_READY
+from tests.support.fakes.commands.surveyed_cluster import NOT_READY
+from tests.support.fakes.kubernetes.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
+from tests.support.fakes.kubernetes.stored_objects import LEASES, NODES
 
 RESTART = "service kubelet restart"
 CHANGES = 21

@@ -14,10 +14,10 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
+from tests.support.fakes.commands.surveyed_cluster import NOT_READY
+from tests.support.fakes.kubernetes.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
+from tests.support.fakes.kubernetes.stored_objects import LEASES, NODES
 from tests.support.hetzner_steps import talos
-from tests.support.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
-from tests.support.stored_objects import LEASES, NODES
-from tests.support.surveyed_cluster import NOT_READY
 
 FLAG = "`oxide reconnect --after-restore`"
 HOUR = timedelta(hours=1)

@@ -8,7 +8,7 @@ from oxide_components.commands.recovery import recover
 from oxide_components.commands.recovery.lost_volumes import reconnect_commands
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
-from tests.support.shop import FIRST, Shop
+from tests.support.fakes.kubernetes.shop import FIRST, Shop
 
 
 @pytest.mark.parametrize("situation", ["lost", "reserved", "kept", "unknown"])

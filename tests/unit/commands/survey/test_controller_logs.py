@@ -5,7 +5,7 @@ import json
 import pytest
 
 from oxide_components.commands.survey import cluster
-from tests.support.controller_log import JSON_LINE, KUBELET, attempt
+from tests.support.fakes.nodes.controller_log import JSON_LINE, KUBELET, attempt
 
 
 def test_a_slow_log_is_a_warning_and_leaves_the_nodes_healthy(demo, monkeypatch):

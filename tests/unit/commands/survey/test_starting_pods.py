@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from oxide_components.commands.survey import cluster
-from tests.support.stored_objects import APPS, SYSTEM
+from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM
 
 LABELS = {"k8s-app": "cilium"}
 

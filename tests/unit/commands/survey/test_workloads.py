@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.stored_objects import APPS, SYSTEM
-from tests.support.surveyed_cluster import PROVIDER
+from tests.support.fakes.commands.surveyed_cluster import PROVIDER
+from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM
 
 POLICY = "CiliumClusterwideNetworkPolicy"
 RELEASE = "kubernetes:helm.sh/v3:Release"

@@ -24,11 +24,16 @@ from oxide_components.commands.verify.pods import Namespace
 from oxide_components.common.process import progress
 from oxide_components.provider.backups.schedule import last_due
 from tests.support.etcd_files import etcd_data, etcd_snapshot
-from tests.support.object_storage import ACCESS_KEY, SECRET_KEY, ObjectStorage, object_storage
+from tests.support.fakes.commands.surveyed_cluster import NAMES
+from tests.support.fakes.commands.verified_cluster import NO_RESPONSE, VerifiedCluster
+from tests.support.fakes.kubernetes.stored_objects import APPS, StoredObjects
+from tests.support.fakes.servers.object_storage import (
+    ACCESS_KEY,
+    SECRET_KEY,
+    ObjectStorage,
+    object_storage,
+)
 from tests.support.pod_security import missing_restrictions
-from tests.support.stored_objects import APPS, StoredObjects
-from tests.support.surveyed_cluster import NAMES
-from tests.support.verified_cluster import NO_RESPONSE, VerifiedCluster
 
 ENCRYPTED = "apiVersion: v1alpha1\nkind: VolumeConfig\nname: STATE\nencryption: {provider: luks2}\n"
 KEY = pyrage.x25519.Identity.generate()

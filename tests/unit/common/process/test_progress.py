@@ -19,7 +19,7 @@ from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.polling import wait_for
 from tests.support.certificates import kubeconfig
-from tests.support.clock import Clock
+from tests.support.fakes.clock import Clock
 
 EOF = "[SSL: UNEXPECTED_EOF_WHILE_READING] EOF occurred in violation of protocol"
 

@@ -13,7 +13,7 @@ from oxide_components.components.addons import helm_release
 from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
 from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
-from tests.support.helm_storage import SECRETS, Storage
+from tests.support.fakes.kubernetes.helm_storage import SECRETS, Storage
 from tests.support.recording import record, resolve
 
 AUDITED: dict[str, Any] = {"policyAuditMode": True}

@@ -26,8 +26,8 @@ from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from tests.support import recording
 from tests.support.composed_cluster import compose, declare_control_plane
-from tests.support.engine import Engine, FailedError
 from tests.support.failed_program import finish_requests, program_failure
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.recording import record
 
 pytestmark = pytest.mark.usefixtures("offline")

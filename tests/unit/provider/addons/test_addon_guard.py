@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.provider.addons import addon_guard
 from oxide_components.provider.addons.addon_guard import switch_off_refusals
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 PASSPHRASE = {"name": "hcloud-csi-encryption", "namespace": "kube-system"}
 VOLUME = {

@@ -9,9 +9,9 @@ from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.definitions import DEFINITIONS
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.kubernetes.stored_objects import APPS, StoredObjects
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 from tests.support.recording import record
-from tests.support.stored_objects import APPS, StoredObjects
 
 CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 MONITOR = {"serviceMonitor": {"enabled": True}}

@@ -9,8 +9,8 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import cloud_nodes
 from oxide_components.provider.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.stored_objects import NODES, SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import NODES, SYSTEM, StoredObjects
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 UNINITIALISED_TAINT = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
 DEDICATED = {"key": "dedicated", "value": "db", "effect": "NoSchedule"}

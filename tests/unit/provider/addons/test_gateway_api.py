@@ -20,9 +20,9 @@ from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, k
 from oxide_components.provider.identity import cluster_identity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.identities import NEW_CLUSTER, provider
-from tests.support.serving import serving_files
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.identities import NEW_CLUSTER, provider
+from tests.support.fakes.servers.serving import serving_files
 
 DEFINITION = "kind: CustomResourceDefinition\nmetadata: {name: gateways.example.com}\n"
 VERSION = "gateway.networking.k8s.io/bundle-version"

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import random_secrets
 from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 PROPS = {"kubeconfig": "planted", "value": None, "urn": ""}
 

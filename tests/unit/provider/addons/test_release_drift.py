@@ -6,8 +6,8 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.release_drift import ReleaseDrift
 from tests.support.certificates import kubeconfig
-from tests.support.engine import Engine, FailedError
-from tests.support.stored_objects import APPS, SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM, StoredObjects
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 
 MANIFEST = """
 apiVersion: v1

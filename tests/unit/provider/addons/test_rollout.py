@@ -11,10 +11,10 @@ from oxide_components.provider.addons import rollout, rollout_wait
 from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline
 from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.certificates import kubeconfig
-from tests.support.clock import Clock
-from tests.support.engine import Engine, FailedError
-from tests.support.rolling_workloads import RollingWorkloads
-from tests.support.stored_objects import APPS, SYSTEM
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.kubernetes.rolling_workloads import RollingWorkloads
+from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 
 ACCESS = {"cluster_name": "demo", "kubeconfig": kubeconfig(300)}
 CRASH = "CrashLoopBackOff"

@@ -7,9 +7,9 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.provider.nodes.condition_status import ConditionCheck
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.fake_autoscaled_pool import GROUP, Pool
-from tests.support.running_cluster import RunningCluster, set_not_ready
+from tests.support.fakes.nodes.autoscaled_pool import GROUP, Pool
+from tests.support.fakes.nodes.running_cluster import RunningCluster, set_not_ready
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 CONDITION = {"resource": "volumes", "json_path": "{.status.health}", "value": "ok", "timeout": 60}
 

@@ -17,9 +17,9 @@ from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
 from oxide_components.provider.autoscaling import autoscaled_pool, autoscaler_groups, pending_pods
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.fake_autoscaled_pool import GROUP, Pool, autoscaler, server
-from tests.support.running_cluster import RunningCluster, set_not_ready
+from tests.support.fakes.nodes.autoscaled_pool import GROUP, Pool, autoscaler, server
+from tests.support.fakes.nodes.running_cluster import RunningCluster, set_not_ready
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 
 @pytest.fixture

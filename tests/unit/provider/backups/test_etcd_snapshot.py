@@ -13,9 +13,14 @@ from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups import etcd_snapshot
 from oxide_components.provider.nodes.inputs import ChangeInputs
-from tests.support.dict_life_cycle import this_run
 from tests.support.etcd_files import SNAPSHOT
-from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from tests.support.fakes.servers.object_storage import (
+    ACCESS_KEY,
+    REGION,
+    SECRET_KEY,
+    object_storage,
+)
 
 
 class FakeTalosctl:

@@ -10,7 +10,7 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups.object_storage import fetch, keep
 from oxide_components.settings.etcd_snapshots import Bucket
-from tests.support.object_storage import (
+from tests.support.fakes.servers.object_storage import (
     ACCESS_KEY,
     REGION,
     SECRET_KEY,

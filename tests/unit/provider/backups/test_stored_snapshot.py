@@ -11,7 +11,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.backups.stored_snapshot import snapshot_file
 from oxide_components.settings.checks.backup import snapshot_problems
 from oxide_components.settings.schema.settings import BackupSettings, Settings, SnapshotBucket
-from tests.support.object_storage import (
+from tests.support.fakes.servers.object_storage import (
     ACCESS_KEY,
     REGION,
     SECRET_KEY,

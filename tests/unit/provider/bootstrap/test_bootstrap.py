@@ -22,8 +22,8 @@ from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes import polling
 from oxide_components.provider.run_data.activity import Activity
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.fake_cluster import service_text
+from tests.support.fakes.nodes.cluster import service_text
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 
 # Importing site, json or pathlib would multiply the time of each call.
 _FAKE = """#!{python} -IS

@@ -6,8 +6,8 @@ from oxide_components.common.facts.certificates import authority_expiry, expiry_
 from oxide_components.provider.bootstrap import api_gate
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from tests.support.certificates import date_in, kubeconfig, talosconfig
-from tests.support.engine import Engine
-from tests.support.stored_objects import StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
+from tests.support.fakes.pulumi.engine import Engine
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ import pytest
 
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from tests.support.certificates import kubeconfig
-from tests.support.engine import Engine
-from tests.support.stored_objects import SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import SYSTEM, StoredObjects
+from tests.support.fakes.pulumi.engine import Engine
 
 WANTED = {"cluster_name": "demo", "kubeconfig": kubeconfig(300)}
 SECOND = "revision 2 of 2026-01-02T12:00:00Z"

@@ -18,8 +18,8 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import old_cluster
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.serving import serving
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.servers.serving import serving
 
 OLD = "127.0.0.1"
 

@@ -20,11 +20,11 @@ from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
 from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.engine import Engine
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.engine import Engine
 from tests.support.hetzner_project import Hetzner
 from tests.support.recording import shared_loop
-from tests.support.stored_objects import StoredObjects
 
 GATE = {"cluster_name": "demo", "kubeconfig": kubeconfig(300), "restore_from": "./etcd.db"}
 BOOTSTRAP = {

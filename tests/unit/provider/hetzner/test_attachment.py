@@ -24,7 +24,7 @@ from oxide_components.provider.hetzner import attachment, ownership
 from oxide_components.provider.hetzner.project import Project, public_address
 from oxide_components.provider.nodes import server_type_checks
 from oxide_components.provider.nodes.inputs import NodeInputs
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 LABELS = {"cluster": "demo", "role": "worker"}

@@ -21,9 +21,9 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
 from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.nodes.removal_cluster import roster_props
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
-from tests.support.removal_cluster import roster_props
 
 OWN = {"cluster": "demo", naming.LABEL_UID: "ours"}
 NAMESAKE = {"cluster": "demo", naming.LABEL_UID: "theirs"}

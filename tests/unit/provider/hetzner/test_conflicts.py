@@ -11,9 +11,9 @@ from oxide_components.common.facts import naming
 from oxide_components.provider.identity import cluster_identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.identities import NEW_CLUSTER
-from tests.support.removal_cluster import roster_props
+from tests.support.fakes.nodes.removal_cluster import roster_props
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.identities import NEW_CLUSTER
 
 NODES = {"demo-cp-1": "10.0.0.2"}
 GROWN = {**NODES, "demo-cp-2": "10.0.0.3", "demo-cp-3": "10.0.0.4", "demo-api": "10.0.0.9"}

@@ -20,8 +20,8 @@ from oxide_components.provider.hetzner import deletion_resource
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.run_data import deletion_blocks
-from tests.support.dict_life_cycle import DictLifeCycle, new_run, this_run
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, new_run, this_run
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 from tests.support.recording import record
 

@@ -11,8 +11,8 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner import rescue_system
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.provider.hetzner.image_resource import TalosImage
-from tests.support.dict_life_cycle import this_run
-from tests.support.engine import Engine, FailedError
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.hetzner_project import Hetzner
 
 BASE_IMAGE = "rescue_boots_base_image"

@@ -28,8 +28,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import image_builder, temporary_servers
 from oxide_components.provider.hetzner.image_builder import TalosSource
 from oxide_components.provider.hetzner.image_resource import TalosImage
-from tests.support.dict_life_cycle import this_run
-from tests.support.engine import Engine, FailedError
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 
 SOURCE: dict[str, Any] = {
     "cluster_name": "demo",

@@ -24,9 +24,9 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.identity import cluster_identity
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.identities import NEW_CLUSTER
 from tests.support.hetzner_steps import client, new_server, wait_for_actions
-from tests.support.identities import NEW_CLUSTER
 
 SCHEMATIC = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
 CLUSTER = {"cluster": "demo", "managed-by": "oxide"}

@@ -15,8 +15,8 @@ from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 NAME = "demo-worker-1"

@@ -15,8 +15,8 @@ from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import server_types
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_project import Hetzner
 
 LIFE_CYCLE = DictLifeCycle(server_types.ServerTypesLifeCycle())

@@ -15,9 +15,9 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.identities import NEW_CLUSTER
 from tests.support.hetzner_steps import client
-from tests.support.identities import NEW_CLUSTER
 
 KEY = {"cluster_name": "demo", "uid": "own", "urn": ""}
 LIFE_CYCLE = DictLifeCycle(SshKeyLifeCycle())

@@ -3,7 +3,7 @@
 import pytest
 
 from oxide_components.provider.identity import cluster_identity
-from tests.support.identities import NEW_CLUSTER, provider
+from tests.support.fakes.pulumi.identities import NEW_CLUSTER, provider
 
 
 def test_a_skipped_minor_version_is_rejected_with_steps_that_work(

@@ -12,8 +12,8 @@ from oxide_components.provider.identity import cluster_identity, refusals
 from oxide_components.provider.identity.cluster_identity import (
     ClusterIdentity,
 )
-from tests.support.engine import Engine, FailedError
-from tests.support.identities import NEW_CLUSTER, provider
+from tests.support.fakes.pulumi.engine import Engine, FailedError
+from tests.support.fakes.pulumi.identities import NEW_CLUSTER, provider
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,7 @@ from oxide_components.provider.identity.running_versions import (
     RunningVersionsProps,
 )
 from tests.support.certificates import kubeconfig
-from tests.support.stored_objects import APPS, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import APPS, StoredObjects
 
 OLD = {"talos": "v1.14.8", "kubernetes": "1.36.8", "cilium": "1.20.5"}
 NEW = {**OLD, "talos": "v1.14.10"}

@@ -8,7 +8,7 @@ from oxide_components.provider.nodes.decision import next_action
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.view import Goal, Power
 from oxide_components.provider.run_data.handovers import PreviewedHealth
-from tests.support.node_views import (
+from tests.support.fakes.nodes.node_views import (
     ALARM,
     CONFIG,
     CORDON,

@@ -10,13 +10,13 @@ from oxide_components.provider.nodes.resources import replaced_workers
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.removal_cluster import (
+from tests.support.fakes.nodes.removal_cluster import (
     RemovalCluster,
     removal_cluster,
     roster_props,
     update_roster,
 )
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 
 BEFORE = roster_props(3, 3)
 AFTER = roster_props(3, 2)

@@ -8,7 +8,7 @@ from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.provider.nodes.gate import ERASES, refusal
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.view import Goal, NodeView
-from tests.support.node_views import (
+from tests.support.fakes.nodes.node_views import (
     ALARM,
     CORDON,
     DEAD,

@@ -7,8 +7,8 @@ import pytest
 
 from oxide_components.provider.nodes import journal
 from oxide_components.provider.nodes.journal import LABEL, Do, Entry
-from tests.support.node_views import CONFIG, TALOS, node
-from tests.support.node_views import LABEL as NODE_LABEL
+from tests.support.fakes.nodes.node_views import CONFIG, TALOS, node
+from tests.support.fakes.nodes.node_views import LABEL as NODE_LABEL
 
 HETZNER_VALUE = re.compile(r"[a-zA-Z0-9]([\w.-]{0,61}[a-zA-Z0-9])?")
 

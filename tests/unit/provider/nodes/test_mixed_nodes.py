@@ -10,11 +10,17 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.fake_hetzner import FakeServer
-from tests.support.mixed_cluster import MixedCluster, use_mixed_nodes
-from tests.support.removal_cluster import removal_cluster, roster_props
-from tests.support.running_cluster import LABELS, NEEDS_REBOOT, RunningCluster, config, update
+from tests.support.fakes.nodes.hetzner_server import FakeServer
+from tests.support.fakes.nodes.mixed_cluster import MixedCluster, use_mixed_nodes
+from tests.support.fakes.nodes.removal_cluster import removal_cluster, roster_props
+from tests.support.fakes.nodes.running_cluster import (
+    LABELS,
+    NEEDS_REBOOT,
+    RunningCluster,
+    config,
+    update,
+)
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 NEW = "v1.13.8"
 

@@ -3,7 +3,7 @@
 import json
 
 from oxide_components.provider.nodes.older_releases import annotated_entry, remove_annotation
-from tests.support.stored_objects import StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
 
 NODES = "/api/v1/nodes"
 

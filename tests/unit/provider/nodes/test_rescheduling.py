@@ -16,7 +16,7 @@ from oxide_components.provider.nodes.rescheduling import (
     Placement,
     placement,
 )
-from tests.support.scheduling import (
+from tests.support.fakes.kubernetes.scheduling import (
     LOCATION,
     OLD,
     ZONE,

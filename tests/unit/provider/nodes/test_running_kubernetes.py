@@ -11,7 +11,7 @@ from oxide_components.provider.nodes.running_kubernetes import (
     RunningKubernetesLifeCycle,
 )
 from tests.support import recording
-from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 OLD = "1.35.4"
 NEW = "1.36.1"

@@ -6,7 +6,7 @@ import pytest
 
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.steps import steps
-from tests.support.node_views import (
+from tests.support.fakes.nodes.node_views import (
     CONFIG,
     DOWN,
     ETCD,

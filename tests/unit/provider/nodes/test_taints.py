@@ -11,7 +11,7 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import taints
-from tests.support.clock import Clock
+from tests.support.fakes.clock import Clock
 
 FOREIGN = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 

@@ -14,8 +14,16 @@ from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Placement, placement
 from oxide_components.provider.nodes.traffic.handover import TrafficHandover
-from tests.support.served_cluster import CHECK_SECONDS, ServedCluster, readiness
-from tests.support.workload import BROKEN, CRASH_LOOP, CRASHING, PODS, READY, STARTING, Workload
+from tests.support.fakes.kubernetes.served_cluster import CHECK_SECONDS, ServedCluster, readiness
+from tests.support.fakes.kubernetes.workload import (
+    BROKEN,
+    CRASH_LOOP,
+    CRASHING,
+    PODS,
+    READY,
+    STARTING,
+    Workload,
+)
 
 DRAIN_SECONDS = 1
 """The longest duration of a drain without a wait."""

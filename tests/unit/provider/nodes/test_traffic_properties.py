@@ -14,9 +14,9 @@ from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import placement
-from tests.support.served_cluster import ServedCluster, readiness
+from tests.support.fakes.kubernetes.served_cluster import ServedCluster, readiness
+from tests.support.fakes.kubernetes.workload import BROKEN, CRASHING, READY, STARTING, Workload
 from tests.support.soak import SEED, SOAK
-from tests.support.workload import BROKEN, CRASHING, READY, STARTING, Workload
 
 BATCHES = 250 if SOAK else 1
 WORLDS_PER_BATCH = 40

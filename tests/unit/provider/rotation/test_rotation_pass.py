@@ -21,10 +21,10 @@ from oxide_components.provider.rotation.authorities import Authorities
 from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.provider.rotation.rotation_pass import RotationPass
 from tests.support.certificates import kubeconfig
-from tests.support.dict_life_cycle import this_run
-from tests.support.engine import Engine, FailedError
+from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.hetzner_steps import client, new_server
-from tests.support.stored_objects import NODES, StoredObjects
 
 ORIGINAL = {name: throwaway_secrets()["certs"][name] for name in AUTHORITIES}
 KUBECONFIG = kubeconfig(300, "192.0.2.1")

@@ -13,8 +13,8 @@ from oxide_components.clients.hetzner.api import HetznerError
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 
 PROPS: dict[str, Any] = {
     "cluster_name": "demo",

@@ -20,7 +20,7 @@ from oxide_components.errors import OxideError
 from oxide_components.plugin import check_destroy
 from oxide_components.provider.teardown.destroy_guard import with_state_advice
 from oxide_components.provider.teardown.stack_objects import StackState
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 GUARD = "oxide:index:DestroyGuard::guard"

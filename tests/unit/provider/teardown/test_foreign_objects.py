@@ -18,7 +18,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 OWN_SUBNETS = ["10.0.0.0/24", "10.0.1.0/24"]

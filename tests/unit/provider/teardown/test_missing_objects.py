@@ -14,8 +14,8 @@ from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import stack_objects, unguarded_destroy
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.engine_command import set_engine_command
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 
 SUBNET = "hcloud:index/networkSubnet:NetworkSubnet"

@@ -6,7 +6,7 @@ from oxide_components.errors import ONLY_NEW
 from oxide_components.provider.nodes.config_change import ineffective_settings
 from oxide_components.settings.checks.machine_config_patches import user_patch_problems
 from tests.support.certificates import kubeconfig
-from tests.support.surveyed_cluster import SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster
 
 
 def _patch(lifetime: str) -> str:

@@ -19,8 +19,8 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.catalogue import OFFERS
 from tests.support.certificates import kubeconfig
 from tests.support.chart_values import CREDENTIALS, csi
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
 from tests.support.stack_values import pool, raw
-from tests.support.stored_objects import StoredObjects
 
 pytestmark = pytest.mark.usefixtures("no_hetzner")
 

@@ -12,7 +12,7 @@ from oxide_components.provider.nodes.actions import cluster_node
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.rescheduling import Answer, Placement, Verdict
-from tests.support.stored_objects import NODES, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
 
 
 def _node(name: str) -> dict[str, Any]:

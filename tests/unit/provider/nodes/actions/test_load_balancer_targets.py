@@ -7,16 +7,16 @@ import pytest
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
-from tests.support.dict_life_cycle import this_run
-from tests.support.fake_balancer import FakeBalancer, refused
-from tests.support.removal_cluster import removal_cluster, roster_props, update_roster
-from tests.support.running_cluster import (
+from tests.support.fakes.kubernetes.balancer import FakeBalancer, refused
+from tests.support.fakes.nodes.removal_cluster import removal_cluster, roster_props, update_roster
+from tests.support.fakes.nodes.running_cluster import (
     NEEDS_REBOOT,
     NodeWithConfig,
     RunningCluster,
     config,
     config_of,
 )
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
 
 CP = "demo-cp-1"
 LOAD_BALANCER: dict[str, Any] = {"load_balancer": "demo-api"}

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.restarts import restart_advice
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import config_change
 from oxide_components.provider.nodes.actions import new_authorities
-from tests.support.stored_objects import StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
 
 
 def _documents(stage, *names):

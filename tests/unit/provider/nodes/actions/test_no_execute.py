@@ -10,7 +10,9 @@ import pytest
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions import machine_config
 from oxide_components.provider.nodes.inputs import DrainInputs
-from tests.support.running_cluster import (
+from tests.support.fakes.kubernetes.served_cluster import ServedCluster
+from tests.support.fakes.kubernetes.workload import CRASHING, PODS, READY, Workload
+from tests.support.fakes.nodes.running_cluster import (
     LABELS,
     NodeWithConfig,
     RunningCluster,
@@ -18,8 +20,6 @@ from tests.support.running_cluster import (
     taints,
     update,
 )
-from tests.support.served_cluster import ServedCluster
-from tests.support.workload import CRASHING, PODS, READY, Workload
 
 WORKER = "demo-worker-1"
 

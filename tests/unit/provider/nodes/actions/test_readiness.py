@@ -25,9 +25,8 @@ from oxide_components.provider.nodes.resources.node_config import NodeConfigLife
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import NodeView
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.removal_cluster import roster_props
-from tests.support.running_cluster import (
+from tests.support.fakes.nodes.removal_cluster import roster_props
+from tests.support.fakes.nodes.running_cluster import (
     LABELS,
     NEEDS_REBOOT,
     NodeWithConfig,
@@ -36,6 +35,7 @@ from tests.support.running_cluster import (
     set_not_ready,
     update,
 )
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 
 def _await_gate(cluster, name, action, timeout=GATE_TIMEOUT, **changes):

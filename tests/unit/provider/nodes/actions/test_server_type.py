@@ -13,8 +13,8 @@ from hcloud.actions import Action, ActionTimeoutException
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.actions import server_type
-from tests.support.fake_hetzner import FakeServer, failed, refused
-from tests.support.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
+from tests.support.fakes.nodes.hetzner_server import FakeServer, failed, refused
+from tests.support.fakes.nodes.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
 
 NAME = "demo-worker-1"
 

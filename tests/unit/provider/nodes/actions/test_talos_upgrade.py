@@ -11,9 +11,9 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import loop
 from oxide_components.provider.nodes.actions import talos_upgrade
 from oxide_components.provider.nodes.polling import is_api_down
-from tests.support.dict_life_cycle import new_run
-from tests.support.fake_hetzner import FakeServer
-from tests.support.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
+from tests.support.fakes.nodes.hetzner_server import FakeServer
+from tests.support.fakes.nodes.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
+from tests.support.fakes.pulumi.dict_life_cycle import new_run
 
 NEW = {"talos_version": "v1.13.8"}
 

@@ -8,7 +8,7 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.preview import restarts
-from tests.support.scheduling import OLD, Api, node_object, pod_object
+from tests.support.fakes.kubernetes.scheduling import OLD, Api, node_object, pod_object
 
 
 def _warnings(monkeypatch, other):

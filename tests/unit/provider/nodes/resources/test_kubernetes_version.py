@@ -9,9 +9,9 @@ from oxide_components.errors import OxideError
 from oxide_components.provider import cluster_access
 from oxide_components.provider.nodes.resources import kubernetes_version
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersionLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.mixed_cluster import use_mixed_nodes
-from tests.support.running_cluster import RunningCluster
+from tests.support.fakes.nodes.mixed_cluster import use_mixed_nodes
+from tests.support.fakes.nodes.running_cluster import RunningCluster
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 
 
 def test_a_paused_upgrade_can_be_reverted_but_cannot_skip_a_minor_version(

@@ -11,11 +11,17 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.talos import etcd
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from tests.support.dict_life_cycle import this_run
-from tests.support.engine_command import set_engine_command
-from tests.support.fake_cluster import address_of
-from tests.support.fake_hetzner import FakeServer
-from tests.support.running_cluster import LABELS, SECRETS, NodeWithConfig, RunningCluster, config
+from tests.support.fakes.nodes.cluster import address_of
+from tests.support.fakes.nodes.hetzner_server import FakeServer
+from tests.support.fakes.nodes.running_cluster import (
+    LABELS,
+    SECRETS,
+    NodeWithConfig,
+    RunningCluster,
+    config,
+)
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 
 
 @pytest.fixture

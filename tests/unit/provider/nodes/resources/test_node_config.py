@@ -9,8 +9,7 @@ from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.running_cluster import (
+from tests.support.fakes.nodes.running_cluster import (
     LABELS,
     NEEDS_REBOOT,
     SECRETS,
@@ -20,6 +19,7 @@ from tests.support.running_cluster import (
     config_of,
     update,
 )
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 
 def test_a_node_without_a_generated_machine_config_is_rejected() -> None:

@@ -10,7 +10,7 @@ import yaml
 from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
-from tests.support.running_cluster import (
+from tests.support.fakes.nodes.running_cluster import (
     LABELS,
     NEEDS_REBOOT,
     NodeWithConfig,

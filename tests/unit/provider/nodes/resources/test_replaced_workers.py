@@ -12,9 +12,9 @@ from oxide_components.provider.nodes.preview import removals
 from oxide_components.provider.nodes.resources import replaced_workers
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkersLifeCycle
 from oxide_components.provider.run_data import deletion_blocks
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.fake_cluster import FakeCluster, address_of
-from tests.support.removal_cluster import RemovalCluster, removal_cluster
+from tests.support.fakes.nodes.cluster import FakeCluster, address_of
+from tests.support.fakes.nodes.removal_cluster import RemovalCluster, removal_cluster
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 
 
 @pytest.fixture

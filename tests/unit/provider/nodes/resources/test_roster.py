@@ -23,15 +23,15 @@ from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.provider.nodes.resources.roster_quota import make_room
 from oxide_components.provider.run_data.deletion_blocks import require_removed
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.dict_life_cycle import DictLifeCycle, this_run
-from tests.support.engine_command import set_engine_command
-from tests.support.fake_cluster import FakeCluster, address_of
-from tests.support.removal_cluster import (
+from tests.support.fakes.nodes.cluster import FakeCluster, address_of
+from tests.support.fakes.nodes.removal_cluster import (
     RemovalCluster,
     removal_cluster,
     roster_props,
     update_roster,
 )
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
+from tests.support.fakes.pulumi.engine_command import set_engine_command
 
 
 @pytest.fixture

@@ -15,9 +15,8 @@ from oxide_components.provider.nodes.preview import removals
 from oxide_components.provider.nodes.rescheduling import LeftBehindError
 from oxide_components.provider.nodes.resources import roster
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
-from tests.support.fake_cluster import FakeCluster
-from tests.support.removal_cluster import (
+from tests.support.fakes.nodes.cluster import FakeCluster
+from tests.support.fakes.nodes.removal_cluster import (
     RemovalCluster,
     fake_rebuilds,
     labels_of,
@@ -26,6 +25,7 @@ from tests.support.removal_cluster import (
     start_run,
     update_roster,
 )
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 
 @pytest.fixture

@@ -18,20 +18,31 @@ from oxide_components.provider.nodes.resources.kubernetes_version import Kuberne
 from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
 from oxide_components.provider.nodes.resources.roster import Roster
-from tests.support.engine import Engine, FailedError
-from tests.support.fake_autoscaled_pool import Pool
-from tests.support.fake_cluster import FakeCluster
-from tests.support.fake_hetzner import FakeServer, refused
-from tests.support.mixed_cluster import MixedCluster, use_mixed_nodes
-from tests.support.object_storage import ACCESS_KEY, REGION, SECRET_KEY, object_storage
-from tests.support.removal_cluster import (
+from tests.support.fakes.nodes.autoscaled_pool import Pool
+from tests.support.fakes.nodes.cluster import FakeCluster
+from tests.support.fakes.nodes.hetzner_server import FakeServer, refused
+from tests.support.fakes.nodes.mixed_cluster import MixedCluster, use_mixed_nodes
+from tests.support.fakes.nodes.removal_cluster import (
     fake_rebuilds,
     removal_cluster,
     roster_props,
     start_run,
     update_roster,
 )
-from tests.support.running_cluster import LABELS, RunningCluster, config, config_of, taints
+from tests.support.fakes.nodes.running_cluster import (
+    LABELS,
+    RunningCluster,
+    config,
+    config_of,
+    taints,
+)
+from tests.support.fakes.pulumi.engine import Engine, FailedError
+from tests.support.fakes.servers.object_storage import (
+    ACCESS_KEY,
+    REGION,
+    SECRET_KEY,
+    object_storage,
+)
 
 WORKER = "demo-worker-1"
 OLD = "v1.13.9"

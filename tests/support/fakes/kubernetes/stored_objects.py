@@ -17,8 +17,7 @@ import pytest
 import yaml
 
 from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
-
-from .certificates import kubeconfig
+from tests.support.certificates import kubeconfig
 
 NODES = "/api/v1/nodes"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"

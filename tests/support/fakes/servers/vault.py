@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from tests.support.serving import serving
+from tests.support.fakes.servers.serving import serving
 
 KEY = "hashivault://oxide"
 """The secrets provider of a stack whose commands have the variables of `vault`."""

@@ -7,7 +7,7 @@ from typing import Any
 from hcloud import APIException
 from hcloud.actions import Action, ActionFailedException
 
-from .fake_cluster import BOOT_SECONDS, FakeCluster
+from tests.support.fakes.nodes.cluster import BOOT_SECONDS, FakeCluster
 
 
 class ServerTypes:

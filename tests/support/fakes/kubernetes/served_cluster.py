@@ -9,10 +9,9 @@ from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process import progress
 from oxide_components.provider.hetzner.project import Project
-
-from .clock import Clock
-from .stored_objects import NODES, StoredObjects
-from .workload import Controller
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
+from tests.support.fakes.kubernetes.workload import Controller
 
 SERVICES = "/api/v1/namespaces/default/services"
 

@@ -19,7 +19,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from tests.support.serving import serving
+from tests.support.fakes.servers.serving import serving
 
 ACCESS_KEY = "planted-access-key"
 SECRET_KEY = "planted-secret-key"

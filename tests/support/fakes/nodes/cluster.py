@@ -11,9 +11,8 @@ import yaml
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
 from oxide_components.clients.talos.talosctl import NoAnswerError, TalosError
-
-from .clock import Clock
-from .fake_etcd import FakeEtcd
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.nodes.etcd import FakeEtcd
 
 _STATIC_PODS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 _CONFIG_VERSION = "talos.dev/config-version"

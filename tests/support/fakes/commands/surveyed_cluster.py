@@ -19,10 +19,10 @@ from oxide_components.common.facts import naming, versions
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.provider.machine_config.secret_drift import secrets_patch
 from tests.support.certificates import kubeconfig, talosconfig
+from tests.support.fakes.kubernetes.stored_objects import StoredObjects
+from tests.support.fakes.nodes.scripted_talosctl import HANG, failure, output, write_talosctl
 from tests.support.hetzner_steps import client, talos
 from tests.support.recording import FACTS
-from tests.support.scripted_talosctl import HANG, failure, output, write_talosctl
-from tests.support.stored_objects import StoredObjects
 
 TALOS = "v1.14.8"
 KUBERNETES = "1.36.8"

@@ -13,7 +13,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.provider import cluster_access
 from oxide_components.provider.autoscaling import autoscaled_pool, new_nodes
-from tests.support.running_cluster import RunningCluster
+from tests.support.fakes.nodes.running_cluster import RunningCluster
 
 GROUP = node_group("demo", "worker")
 

@@ -17,9 +17,8 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH
 from oxide_components.commands.verify import billed, scripts
-
-from .scripted_talosctl import output
-from .surveyed_cluster import SurveyedCluster
+from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster
+from tests.support.fakes.nodes.scripted_talosctl import output
 
 PODS = f"{NAMESPACE_PATH}/pods"
 NO_RESPONSE = "137"

@@ -23,9 +23,8 @@ from oxide_components.provider.nodes.preview import removals, restarts
 from oxide_components.provider.nodes.resources import roster, roster_repairs
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from oxide_components.provider.run_data.handovers import Handovers
-from tests.support.dict_life_cycle import DictLifeCycle, new_run
-
-from .fake_cluster import FakeCluster, address_of
+from tests.support.fakes.nodes.cluster import FakeCluster, address_of
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, new_run
 
 
 class RemovalCluster(FakeCluster):

@@ -7,8 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS
-
-from .stored_objects import SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import SYSTEM, StoredObjects
 
 SECRETS = f"{SYSTEM}/secrets"
 

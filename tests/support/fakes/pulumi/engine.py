@@ -15,7 +15,7 @@ from pulumi.runtime.proto import provider_pb2, status_pb2
 from oxide_components.engine.resource import ENDPOINT, TOKEN, Resource
 from oxide_components.engine.servicer import Servicer
 from oxide_components.plugin import Components, load_life_cycles
-from tests.support.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
 
 _R = TypeVar("_R")
 

@@ -17,10 +17,9 @@ from oxide_components.provider.nodes.preview import restarts
 from oxide_components.provider.nodes.resources import node, node_update
 from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
 from oxide_components.provider.run_data.activity import Activity
-from tests.support.dict_life_cycle import DictLifeCycle, new_run, this_run
-
-from .fake_cluster import FakeCluster, address_of
-from .fake_hetzner import FakeServer
+from tests.support.fakes.nodes.cluster import FakeCluster, address_of
+from tests.support.fakes.nodes.hetzner_server import FakeServer
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, new_run, this_run
 
 SECRETS = ("planted-talosconfig", "planted-kubeconfig", "planted-token", "planted-value")
 

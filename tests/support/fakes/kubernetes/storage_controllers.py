@@ -2,7 +2,7 @@
 
 from itertools import count
 
-from .shop import CLAIMS, PVS, SHOP
+from tests.support.fakes.kubernetes.shop import CLAIMS, PVS, SHOP
 
 
 class StorageControllers:

@@ -8,10 +8,9 @@ import yaml
 
 from oxide_components.clients.talos.talosctl import TalosError
 from tests.support.etcd_files import SNAPSHOT
-
-from .clock import Clock
-from .fake_cluster import FakeCluster
-from .running_cluster import RunningCluster, config_of
+from tests.support.fakes.clock import Clock
+from tests.support.fakes.nodes.cluster import FakeCluster
+from tests.support.fakes.nodes.running_cluster import RunningCluster, config_of
 
 _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 

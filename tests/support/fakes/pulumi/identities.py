@@ -3,7 +3,7 @@
 from typing import Any
 
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
-from tests.support.dict_life_cycle import DictLifeCycle
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 NEW_CLUSTER: dict[str, Any] = {
     "cluster_name": "demo",

@@ -4,8 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.facts.versions import Minor, etcd_of
-
-from .clock import Clock
+from tests.support.fakes.clock import Clock
 
 
 class FakeEtcd:

@@ -3,8 +3,7 @@
 from datetime import UTC, datetime, timedelta
 
 from oxide_components.clients.kubernetes.helm_history import owned_by
-
-from .stored_objects import APPS, SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM, StoredObjects
 
 REVISION = "deployment.kubernetes.io/revision"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"

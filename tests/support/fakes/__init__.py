@@ -1,0 +1,1 @@
+"""Fakes of the systems that Oxide works with."""

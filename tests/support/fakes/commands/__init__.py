@@ -1,0 +1,1 @@
+"""Clusters for tests of the `oxide` commands."""

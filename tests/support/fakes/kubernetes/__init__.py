@@ -1,0 +1,1 @@
+"""A fake Kubernetes API, its controllers, and objects for it."""

@@ -1,0 +1,1 @@
+"""In-memory clusters for tests of node updates and removals."""

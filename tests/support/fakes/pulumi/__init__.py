@@ -1,0 +1,1 @@
+"""Fakes of Pulumi's engine, which call Oxide's resources."""
