@@ -74,7 +74,7 @@ def register_nodes(api: KubernetesApi, talosctl: Talosctl, announced: Comparison
 
 
 def _await_nodes(api: KubernetesApi, names: Collection[str]) -> list[Finding]:
-    reasons: dict[str, str] = {}
+    reasons = dict.fromkeys(names, "may not have registered: the Kubernetes API did not answer")
 
     def reason() -> str | None:
         nonlocal reasons

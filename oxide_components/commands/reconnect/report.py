@@ -42,7 +42,10 @@ def node_plan(comparison: Comparison) -> Iterator[Block]:
             f"This deletes these Nodes and their pods, because their servers are gone: {_all(names)}."
         )
     if names := [node.name for node in unregistered_nodes(comparison)]:
-        yield Line(f"This restarts the kubelets that have to register again: {_all(names)}.")
+        yield Line(
+            "This restarts the kubelets that have to register again, and deletes their pods: "
+            f"{_all(names)}."
+        )
     if comparison.restore and comparison.outdated_workers:
         yield from _reboot_plan(comparison, comparison.restore)
 

@@ -175,7 +175,8 @@ def test_a_new_server_registers_again_in_place_of_its_predecessors_node(
     result = reconnect("--after-restore", typed="yes\n")
 
     assert result.code == 0
-    assert f"register again: {name}" in result.output.partition("Type yes")[0]
+    question = result.output.partition("Type yes")[0]
+    assert f"register again, and deletes their pods: {name}" in question
     assert demo.kubernetes.paths_of("DELETE") == [f"{NODES}/{name}", f"{SHOP}/pods/old"]
     assert (demo.talos_calls.count(RESTART), demo.reboots) == (1, [])
     assert "providerID" not in demo.node(name)["spec"]
@@ -189,6 +190,21 @@ def test_a_kubelet_that_does_not_register_again_is_reported(demo, reconnect):
 
     assert result.code == 1
     assert "demo-cp-2: has not joined the cluster" in result.output
+
+
+def test_a_registration_that_the_api_never_showed_is_reported(demo, reconnect):
+    del demo.kubernetes.objects[f"{NODES}/demo-cp-2"]
+    demo.machine("demo-cp-2")["lacks_kubelet"] = True
+
+    def refuse_node(_method, path):
+        if RESTART in demo.talos_calls and path == f"{NODES}/demo-cp-2":
+            raise ConnectionRefusedError
+
+    demo.kubernetes.before_request = refuse_node
+    result = reconnect("--after-restore", "--yes")
+
+    assert result.code == 1
+    assert "demo-cp-2: may not have registered" in result.output
 
 
 def test_a_node_that_the_plan_has_not_named_is_not_deleted(demo, reconnect, monkeypatch):
