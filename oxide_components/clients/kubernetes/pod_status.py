@@ -6,7 +6,7 @@ from datetime import datetime
 from textwrap import shorten
 from typing import Any, Final
 
-from .objects import readiness_changed_at, ready_condition
+from .objects import ready_condition
 from .scheduling import HOST, demands, selector_terms
 
 _STARTING: Final = ("ContainerCreating", "PodInitializing")
@@ -23,9 +23,6 @@ RECOVERY_TIME: Final = 60.0
 """Seconds that a pod must stay Ready after a crash."""
 
 _HOPELESS_RESTARTS: Final = 3
-
-_RETRY_TIME: Final = 60.0
-"""Seconds in which the kubelet tries several times to pull an image or start a container."""
 
 _PREAMBLE: Final = re.compile(r"^.*?(nodes are available|is forbidden|denied (the )?request): ")
 
@@ -95,15 +92,14 @@ class PodStatus:
         return self.state in _FAILED_PULLS
 
     @property
-    def keeps_failing(self) -> bool:
-        """Whether a container is down after several attempts to start it."""
-        restarts = [
-            container["restartCount"] for container in self._suspects if _is_down(container)
-        ]
-        if not restarts:
-            return False
-        unready_for = (self._now - readiness_changed_at(self.raw)).total_seconds()
-        return max(restarts) >= _HOPELESS_RESTARTS or unready_for >= _RETRY_TIME
+    def is_failing(self) -> bool:
+        """Whether a container has exited, or cannot be started."""
+        return any(map(_is_down, self._suspects))
+
+    @property
+    def keeps_crashing(self) -> bool:
+        down = filter(_is_down, self._suspects)
+        return any(container["restartCount"] >= _HOPELESS_RESTARTS for container in down)
 
     @property
     def failure(self) -> str | None:

@@ -1,7 +1,9 @@
 """Keeps a Ready pod behind each Service that has replicas, also if it has no PDB."""
 
+import time
 from collections.abc import Collection, Iterable, Sequence
 from functools import cached_property
+from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import evict_pod, uid_of
@@ -11,6 +13,9 @@ from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.kubernetes.services import Service, is_coming, is_serving, node_of
 from oxide_components.errors import listed
 from oxide_components.provider.nodes.rescheduling import Placement
+
+_RETRY_TIME: Final = 60.0
+"""Seconds in which the kubelet tries several times to pull an image or start a container."""
 
 
 class ServicePods:
@@ -29,6 +34,8 @@ class ServicePods:
         self._fits_no_peer = placement.has_no_other_node
         self._exposed: dict[Service, list[Pod]] = {}
         self._awaited: set[Service] = set()
+        self._first_failures: dict[str, float] = {}
+        """When each pod was first seen failing, by its UID."""
         self.evicted: list[Pod] = []
 
     def move_spare_pods(self, nodes: Collection[str]) -> str | None:
@@ -44,7 +51,8 @@ class ServicePods:
             has_spare = is_held or any(map(service.selects, self.evicted))
             others = [pod for pod in pods if uid_of(pod) not in self._leaving]
             is_complete = not is_held and len(pods) >= self._replicated[service]
-            if is_complete and others and all(map(self._keeps_failing, others)):
+            failing = [pod for pod in others if self._keeps_failing(pod)]
+            if is_complete and others and failing == others:
                 self._awaited.discard(service)
             elif has_spare or any(is_coming(pod, self._api.now()) for pod in others):
                 self._awaited.add(service)
@@ -77,7 +85,11 @@ class ServicePods:
         """The replacement of a pod that is leaving may work."""
         status = PodStatus(pod, self._api.now())
         is_leaving = status.is_terminating or uid_of(pod) in map(uid_of, self.evicted)
-        return status.keeps_failing and not is_leaving
+        if is_leaving or not status.is_failing:
+            return False
+        now = time.monotonic()
+        first_failure = self._first_failures.setdefault(uid_of(pod), now)
+        return status.keeps_crashing or now - first_failure >= _RETRY_TIME
 
     def _exposed_among(
         self, services: Iterable[Service], nodes: Collection[str]

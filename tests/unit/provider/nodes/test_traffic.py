@@ -424,9 +424,9 @@ def test_replicas_that_cannot_take_over_cause_a_warning_and_no_wait(new_site, wo
     [
         (CRASH_LOOP, 40),
         (_container("terminated", "Error", restarts=3), 40),
-        (_container("waiting", "CrashLoopBackOff", restarts=1), 60),
-        (_container("waiting", "ImagePullBackOff"), 60),
-        (_container("waiting", "CreateContainerConfigError"), 60),
+        (_container("waiting", "CrashLoopBackOff", restarts=1), 100),
+        (_container("waiting", "ImagePullBackOff"), 100),
+        (_container("waiting", "CreateContainerConfigError"), 100),
     ],
 )
 def test_the_wait_ends_with_a_warning_if_the_replacement_fails_too(
@@ -463,6 +463,20 @@ def test_a_pod_that_recovers_from_a_failed_start_is_awaited(new_site, container)
     pod = cluster.named(PODS)["web-2"]
     pod["metadata"]["creationTimestamp"] = cluster.timestamp(3600)
     pod["status"]["containerStatuses"] = [container]
+
+    _drain(cluster)
+
+    assert (web.failures, cluster.warnings) == ([], [])
+
+
+@pytest.mark.parametrize(
+    "container", [_container("terminated", "Error"), _container("waiting", "ErrImagePull")]
+)
+def test_a_slow_pod_that_fails_once_is_awaited(new_site, container):
+    cluster, web = new_site(pods="12", states=(READY, STARTING), start_seconds=90)
+    status = cluster.named(PODS)["web-2"]["status"]
+    cluster.clock.after(70, lambda: status.update(containerStatuses=[container]))
+    cluster.clock.after(80, lambda: status.update(containerStatuses=[]))
 
     _drain(cluster)
 
