@@ -12,6 +12,7 @@ from .desired_settings import ClusterSpec, Pool
 from .flaws import BAD, Flaw, schematic, talos_version
 from .life import Life
 from .program import declared_goals
+from .replace_command import oxide_replace
 from .small_clusters import SINGLE, started
 from .state import Run
 
@@ -55,11 +56,12 @@ def test_the_preview_refuses_an_upgrade_that_removes_the_extensions_of_talos_ima
     _assert_advice_keeps_extensions(life)
 
 
-def test_the_update_stops_before_the_drain_if_the_preview_saw_no_node(life, monkeypatch):
+@pytest.mark.parametrize("spec", [UPGRADE, replace(UPGRADE, extensions=0)], ids=["kept", "removed"])
+def test_the_update_stops_before_the_drain_if_the_preview_saw_no_node(life, monkeypatch, spec):
     monkeypatch.setattr(extensions, "preview_loss", lambda *_: None)
 
     for _ in range(2):
-        assert not _up(life, UPGRADE).ok
+        assert not _up(life, spec).ok
     assert life.world.touched == []
     _assert_advice_keeps_extensions(life)
 
@@ -77,6 +79,43 @@ def test_reverting_an_upgrade_together_with_its_schematic_is_refused(life):
     assert _up(life, replace(UPGRADE, schematic_id=OWN)).ok
 
     assert _up(life, SINGLE).refused
+
+
+def test_reverting_an_upgrade_that_has_rolled_back_keeps_the_extensions(life):
+    life.world.flaws += (Flaw(setting="talos", part="upgrade"),)
+    assert not _up(life, replace(SINGLE, talos=BAD, schematic_id=OWN)).ok
+
+    assert not _up(life, SINGLE).ok
+    advice_in(life.messages)[0].follow(life)
+    assert _up(life, life.spec).ok
+    assert _systems(life) == {(talos_version(0), OWN)}
+
+
+def test_reverting_a_schematic_that_breaks_a_node_names_the_one_of_talos_image(life):
+    life.world.flaws += (Flaw(setting="extensions", part="kubelet"),)
+    assert not _up(life, replace(SINGLE, schematic_id=schematic(BAD))).ok
+
+    run = _up(life, SINGLE)
+
+    assert f"starts with {OWN[:8]}" in str(run.failures)
+    assert _up(life, replace(SINGLE, schematic_id=OWN)).ok
+    assert _systems(life) == {(talos_version(0), OWN)}
+
+
+def test_a_replaced_node_keeps_the_extensions_of_an_image_with_an_older_talos():
+    life = started(SINGLE)
+    assert _up(life, UPGRADE).ok
+    life.world.images["4711"] = (talos_version(0), OWN)
+
+    goals = declared_goals(UPGRADE.settings())
+    result = oxide_replace(life.engine, goals, "demo-worker-1", typed="yes\n")
+
+    assert "Run `pulumi up --refresh` next" in result.text
+    assert f"talos.schematicId {OWN}`" in result.text + str(life.world.warnings)
+    assert life.world.server_named("demo-worker-1").schematic == OWN
+    assert life.engine.refresh().ok
+    assert _up(life, replace(UPGRADE, schematic_id=OWN)).ok
+    assert _systems(life) == {(talos_version(1), OWN)}
 
 
 def test_other_changes_need_no_schematic(life):
@@ -116,9 +155,10 @@ def test_extensions_that_the_user_removes_are_announced_and_removed(before, afte
     assert _systems(life) == {(after.talos_version, EMPTY_SCHEMATIC)}
 
 
-def test_a_schematic_that_breaks_a_node_can_be_reverted():
+@pytest.mark.parametrize("spec", [SINGLE, UPGRADE], ids=["alone", "with an upgrade"])
+def test_a_schematic_that_breaks_a_node_can_be_reverted(spec):
     life = started(SINGLE, Flaw(setting="extensions", part="kubelet"))
-    assert not _up(life, replace(SINGLE, schematic_id=schematic(BAD))).ok
+    assert not _up(life, replace(spec, schematic_id=schematic(BAD))).ok
 
     assert _up(life, SINGLE).ok
     assert _systems(life) == {(talos_version(0), EMPTY_SCHEMATIC)}

@@ -1,30 +1,77 @@
 """Keep a Talos upgrade from removing system extensions that the settings do not name."""
 
+from typing import Final
+
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.talos.node_api import Extensions, TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
+from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.run_data.caches import Outages
 
 from .inputs import NodeInputs
+from .view import NodeView
+
+_TAG_LENGTH: Final = 8
+_NOTHING_UNNAMED: Final = "none"
+_REMOVAL: Final = f"To remove them, set it to {EMPTY_SCHEMATIC}"
 
 
-def refuse_loss(name: str, running: Extensions) -> None:
-    """Raise if a node has something that the default schematic lacks."""
-    if running.schematic == EMPTY_SCHEMATIC or not (running.schematic or running.names):
-        return
+def may_have_unnamed(recorded: NodeView | None, wanted: WantedNode) -> bool:
+    """Return whether an installation may remove extensions that the user has not removed."""
+    if not wanted.has_default_schematic:
+        return False
+    if wanted.pins_schematic:
+        # With Oxide's image, the node can still have those of an earlier `talos.image`.
+        return recorded is not None and recorded.schematic == EMPTY_SCHEMATIC
+    if recorded is None or recorded.schematic in ("", EMPTY_SCHEMATIC):
+        return True
+    return recorded.talos_version != wanted.talos_version
+
+
+def loss_reason(name: str, running: Extensions) -> str | None:
+    """Return None if the node has nothing that the default schematic lacks."""
+    if not _has_any(running):
+        return None
     if running.schematic:
         lost = "the extensions and kernel arguments of its image"
         fix = f"run `pulumi config set --path talos.schematicId {running.schematic}`"
     else:
         lost = f"its extensions ({listed(running.names)})"
         fix = "create a schematic with them at factory.talos.dev, and set talos.schematicId to it"
-    raise OxideError(
+    return (
         f"talos.schematicId is not set, so installing Talos on {name} would remove {lost}. To keep "
-        f"them, {fix}. To remove them, set it to {EMPTY_SCHEMATIC}"
+        f"them, {fix}. {_REMOVAL}. The setting applies to all nodes"
     )
+
+
+def unnamed_tag(node: NodeView, running: Extensions) -> str:
+    """Return the journal's `unnamed_schematic` for an installation."""
+    if node.journal and node.journal.replaces_talos:
+        return node.journal.unnamed_schematic
+    named = node.recorded.schematic if node.recorded else None
+    if not _has_any(running) or (named and named == running.schematic):
+        return _NOTHING_UNNAMED
+    return running.schematic[:_TAG_LENGTH]
+
+
+def refuse_loss(node: NodeView, wanted: WantedNode, machine: TalosNode) -> None:
+    """Raise if the installation would remove extensions that the settings have never named."""
+    tag = node.journal.unnamed_schematic if node.journal else ""
+    is_from_oxide = wanted.pins_schematic and node.is_new
+    if is_from_oxide or tag == _NOTHING_UNNAMED or not may_have_unnamed(node.recorded, wanted):
+        return
+    running = machine.extensions()
+    if _has_any(running) and not running.schematic.startswith(tag):
+        raise OxideError(
+            f"talos.schematicId is not set, but {node.name} had extensions or kernel arguments "
+            f"before its unfinished change. To get them back, set it to the schematic that starts "
+            f"with {tag}: `talosctl get extensions` shows it on an unchanged node. {_REMOVAL}"
+        )
+    if reason := loss_reason(node.name, running):
+        raise OxideError(reason)
 
 
 def preview_loss(node: NodeInputs, recorded: NodeInputs) -> None:
@@ -41,4 +88,9 @@ def preview_loss(node: NodeInputs, recorded: NodeInputs) -> None:
         # The update repeats the check before it drains the node.
         outages.is_talos_silent = True
         return
-    refuse_loss(node.node_name, running)
+    if reason := loss_reason(node.node_name, running):
+        raise OxideError(reason)
+
+
+def _has_any(running: Extensions) -> bool:
+    return running.schematic != EMPTY_SCHEMATIC and bool(running.schematic or running.names)

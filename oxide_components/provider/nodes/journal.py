@@ -85,6 +85,8 @@ class Entry:
     """The Talos version from before the installation."""
     old_failures: str = ""
     """The `Failure.tag` of what Talos could not apply before the change, separated by dots."""
+    unnamed_schematic: str = ""
+    """The beginning of the schematic from before the installation, if no setting had named it."""
 
 
 def digest(wanted: WantedNode) -> str:
@@ -100,8 +102,8 @@ def boot_tag(boot_id: str) -> str:
 def entry_of(server: BoundServer | None) -> Entry | None:
     if server is None or LABEL not in server.labels:
         return None
-    fields = f"{server.labels[LABEL]}_____".split("_")
-    action, goal, configured, installed, talos, failures, *_ = fields
+    fields = f"{server.labels[LABEL]}______".split("_")
+    action, goal, configured, installed, talos, failures, schematic, *_ = fields
     return Entry(
         action=Do(action) if action in list(Do) else Do.AWAIT,
         goal=goal,
@@ -109,6 +111,7 @@ def entry_of(server: BoundServer | None) -> Entry | None:
         installed_in=installed,
         replaces_talos=talos,
         old_failures=failures,
+        unnamed_schematic=schematic,
     )
 
 

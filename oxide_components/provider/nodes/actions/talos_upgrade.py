@@ -13,14 +13,14 @@ from functools import partial
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import InstallerBusyError, is_lost
 from oxide_components.clients.talos.talosctl import TalosError
-from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC, installer_image
+from oxide_components.common.facts.image_factory import installer_image
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
 from oxide_components.common.facts.versions import etcd_of
 from oxide_components.common.formats.newer_documents import unreadable_parts
 from oxide_components.common.process.progress import stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups import etcd_snapshot
-from oxide_components.provider.nodes.extensions import refuse_loss
+from oxide_components.provider.nodes.extensions import refuse_loss, unnamed_tag
 from oxide_components.provider.nodes.journal import Do, boot_tag
 from oxide_components.provider.nodes.polling import GATE_TIMEOUT, wait_for
 from oxide_components.provider.nodes.steps import needs_system
@@ -37,7 +37,7 @@ def prepare(node: ManagedNode) -> None:
     """Check the versions, pull the installer, prepare etcd and take an etcd snapshot."""
     version = node.wanted.talos_version
     _refuse_version(node)
-    _refuse_lost_extensions(node)
+    refuse_loss(node.view, node.wanted, node.machine)
     if problem := talosctl_problem(node.talosctl.client_version(), version):
         raise OxideError(problem)
     node.report(f"pulling Talos {version}")
@@ -73,7 +73,9 @@ def install(node: ManagedNode) -> None:
         reinstall(node)
     node.report(f"installing Talos {wanted.talos_version} over {view.talos_version}")
     before = (view.journal and view.journal.replaces_talos) or view.talos_version or ""
-    node.record(Do.INSTALL, installed_in=boot_tag(node.boot_id), replaces_talos=before)
+    unnamed = unnamed_tag(view, node.machine.extensions())
+    boot = boot_tag(node.boot_id)
+    node.record(Do.INSTALL, installed_in=boot, replaces_talos=before, unnamed_schematic=unnamed)
     try:
         _install(node, wanted.talos_version, wanted.schematic_id)
         node.has_installed = True
@@ -125,21 +127,6 @@ def _refuse_version(node: ManagedNode) -> None:
     running = view.talos_version or ""
     if problem := talos_step_problem(running, version, runs_etcd=view.is_control_plane):
         raise OxideError(f"talosVersion: {node.name}: {problem}")
-
-
-def _refuse_lost_extensions(node: ManagedNode) -> None:
-    """Raise if the user's own image has extensions. The preview has not seen a new server."""
-    wanted = node.wanted
-    if wanted.has_default_schematic and not (wanted.pins_schematic or _reverts_schematic(node)):
-        refuse_loss(node.name, node.machine.extensions())
-
-
-def _reverts_schematic(node: ManagedNode) -> bool:
-    """Return whether the installation only takes back a schematic that the settings had."""
-    view = node.view
-    was_recorded = view.recorded and view.recorded.schematic not in ("", EMPTY_SCHEMATIC)
-    was_installed = view.journal and view.journal.replaces_talos
-    return view.talos_version == node.wanted.talos_version and bool(was_recorded or was_installed)
 
 
 def _install(node: ManagedNode, version: str, schematic: str) -> None:

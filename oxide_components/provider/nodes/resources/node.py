@@ -11,7 +11,6 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.command_line import engine_command
@@ -356,14 +355,11 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
 
 
 def _may_lose_extensions(olds: NodeProps, news: NodeProps) -> bool:
-    """Return whether a new Talos version may remove extensions that the user has not removed."""
     wanted = news.wanted
     is_upgrade = is_known(news.talos_version) and news.talos_version != olds.talos_version
-    if wanted.is_held or not (is_upgrade and wanted.has_default_schematic):
-        return False
-    # With Oxide's image, the node can still have those of an earlier `talos.image`.
-    never_had_any = olds.schematic_id == EMPTY_SCHEMATIC and not olds.pending
-    return never_had_any or not wanted.pins_schematic
+    # After an unfinished change, only the journal knows where the extensions came from.
+    is_certain = is_upgrade and not (olds.pending or wanted.is_held)
+    return is_certain and extensions.may_have_unnamed(olds.view, wanted)
 
 
 def _check_step(before: str, news: NodeProps) -> None:
