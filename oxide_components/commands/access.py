@@ -22,7 +22,7 @@ from .advice import for_stack
 from .state.deployment import identities_of
 from .state.recorded_cluster import recorded_cluster
 from .state.rotated import current_outputs, keyring_of, with_keyrings
-from .state.stack import PulumiCli
+from .state.stack import PulumiCli, warn_of_unfinished_clusters
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """
@@ -69,6 +69,7 @@ def access(pulumi: PulumiCli) -> str:
     """
     recorded = _credentials(pulumi)
     state = with_keyrings(pulumi)
+    warn_of_unfinished_clusters(pulumi, state)
     outputs = current_outputs(state, recorded)
     _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")

@@ -15,7 +15,7 @@ from .findings.production import PAGE, Gap, production_gaps, state_backend
 from .output.streams import print_json
 from .report_blocks import Line, Styled, Tone
 from .state.recorded_cluster import recorded_cluster
-from .state.stack import PulumiCli
+from .state.stack import PulumiCli, warn_of_unfinished_clusters
 from .survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from .terminal import print_report, spans
 from .volumes.unbound import PAGE as VOLUMES_PAGE
@@ -33,7 +33,9 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     cluster is known to be healthy, otherwise 1.
     """
     backend = state_backend(pulumi)
-    survey = Survey(recorded_cluster(pulumi, partial=True), THOROUGH_TIMEOUT)
+    cluster = recorded_cluster(pulumi, partial=True)
+    warn_of_unfinished_clusters(pulumi, cluster.deployment)
+    survey = Survey(cluster, THOROUGH_TIMEOUT)
     survey.await_starting_pods()
     mismatches = check_mismatches(survey)
     all_findings = findings(survey, pulumi.cluster, mismatches.findings, mismatches.before_refresh)

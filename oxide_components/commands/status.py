@@ -20,7 +20,7 @@ from .findings.production import PAGE, production_gaps, state_backend
 from .output.streams import print_json, publishable
 from .report_blocks import Block, Line, Styled, Table, Tone
 from .state.recorded_cluster import recorded_cluster
-from .state.stack import PulumiCli
+from .state.stack import PulumiCli, warn_of_unfinished_clusters
 from .survey.cluster import Survey, Topic, brief_timeout
 from .survey.nodes import NodeReport
 from .terminal import print_report
@@ -54,6 +54,7 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     """
     backend = state_backend(pulumi)
     cluster = recorded_cluster(pulumi, partial=True)
+    warn_of_unfinished_clusters(pulumi, cluster.deployment)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     survey.await_starting_pods()
     all_findings = [finding.masked() for finding in findings(survey, pulumi.cluster)]

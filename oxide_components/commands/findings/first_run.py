@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.provider.nodes.connection import NO_IMAGES
@@ -27,8 +28,14 @@ def first_run_findings(survey: Survey) -> Iterator[Finding]:
 
 def _keeps_old_version(survey: Survey, node: NodeReport) -> bool:
     """Return whether a changed kubernetesVersion cannot reach a node that may lack its images."""
-    # A restore's cluster has run before. Only a recorded bootstrap shows that this is none.
-    is_new = any(not inputs.get("restore_from") for inputs in survey.cluster.inputs("Bootstrap"))
-    if not (is_new and node.recorded and node.may_lack_images):
+    if not (_is_new(survey.cluster) and node.recorded and node.may_lack_images):
         return False
     return node.api_server_tag not in ("", f"v{node.recorded.kubernetes_version}")
+
+
+def _is_new(cluster: RecordedCluster) -> bool:
+    """Return whether the state shows that the cluster is not restored from one that has run."""
+    # The bootstrap is not recorded if the kubelet has never started.
+    records = [*cluster.inputs("Bootstrap"), *cluster.inputs("ClusterIdentity")]
+    is_restore = any(inputs.get("restore_from") or inputs.get("is_restore") for inputs in records)
+    return bool(records) and not is_restore

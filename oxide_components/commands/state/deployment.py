@@ -82,6 +82,14 @@ def identities_of(deployment: Mapping[str, Any]) -> list[Resource]:
     return of_type(resources_of(deployment), "ClusterIdentity")
 
 
+def unfinished_clusters(deployment: Mapping[str, Any]) -> list[str]:
+    """Name the clusters whose Kubernetes API no update has seen ready."""
+    gates = of_type(resources_of(deployment), "ApiGate")
+    started = {gate["inputs"]["cluster_name"] for gate in gates}
+    names = (identity["inputs"]["cluster_name"] for identity in identities_of(deployment))
+    return [name for name in names if name not in started]
+
+
 def preview_needs_api(deployment: Mapping[str, Any]) -> bool:
     """Return whether the program renders charts or looks up Kubernetes objects."""
     return any(map(_needs_api, resources_of(deployment)))

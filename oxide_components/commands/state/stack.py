@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from getpass import getpass
@@ -17,7 +17,7 @@ from oxide_components.clients.pulumi_errors import PASSPHRASE, NoPassphraseError
 from oxide_components.commands.output.relay import run_relayed
 from oxide_components.errors import OxideError
 
-from .deployment import outputs_of, require_cluster
+from .deployment import identities_of, outputs_of, require_cluster, unfinished_clusters
 
 
 class PulumiCli:
@@ -147,6 +147,15 @@ def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:
     """Return the stack's state, as `pulumi stack export` prints it."""
     deployment: dict[str, Any] = json.loads(pulumi.read("stack", "export", *options))
     return deployment
+
+
+def warn_of_unfinished_clusters(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> None:
+    """They have no outputs yet, so a command without `--cluster` selects the other cluster."""
+    if pulumi.cluster or len(identities_of(deployment)) < 2:
+        return
+    for name in unfinished_clusters(deployment):
+        text = f"this ignores the unfinished cluster {name}. To select it, add `--cluster {name}`"
+        print(f"oxide: warning: {text}", file=sys.stderr)
 
 
 @lru_cache(maxsize=1)

@@ -23,7 +23,8 @@ from oxide_components.provider.machine_config.config_diff import api_server_tag
 RESTORE = "restore an etcd snapshot (docs/restore.md, 'All control planes are lost')"
 DESTROY = (
     "delete everything in this stack, including protected volumes and other clusters: run "
-    "`pulumi state unprotect --all`, then `pulumi destroy`"
+    "`pulumi state unprotect --all`, then `pulumi destroy` (to keep the others, see "
+    "docs/destroy.md#destroying-a-broken-cluster)"
 )
 """Advice for a cluster that has never started."""
 NEVER_UP = f"If the cluster has never started, either restore the previous node count or {DESTROY}"

@@ -72,6 +72,29 @@ def test_a_destroy_is_advised_only_if_a_corrected_version_cannot_reach_a_new_clu
     assert ("`pulumi destroy`" in str(new.findings())) == is_advised
 
 
+@pytest.mark.parametrize("is_restore", [False, True])
+def test_a_version_without_a_kubelet_image_is_reported_without_a_recorded_bootstrap(
+    new, is_restore: bool
+) -> None:
+    new.resource("ClusterIdentity", "identity")["inputs"]["is_restore"] = is_restore
+    _start_without_api_server(new, "1.36.99")
+    new.machine(CP_1)["kubelet"] = "Failed to run pre stage: not found"
+
+    assert ("`pulumi destroy`" in new.findings()[CP_1]) != is_restore
+
+
+@pytest.mark.parametrize("command", ["diagnose", "status"])
+def test_the_unfinished_second_cluster_of_a_stack_is_named(demo, command: str) -> None:
+    demo.record("ClusterIdentity", "green", cluster_name="green")
+    demo.resources[-1]["parent"] = "green"
+
+    assert "add `--cluster green`" in demo.attempt(command)[2]
+    assert demo.attempt(command, "--cluster", "demo")[2] == ""
+
+    demo.record("ApiGate", "green", cluster_name="green")
+    assert demo.attempt(command)[2] == ""
+
+
 def test_no_destroy_is_advised_for_a_cluster_whose_api_has_answered(demo) -> None:
     demo.record("Bootstrap", "bootstrap")
     demo.kubernetes.unreachable |= {f"https://{host}:6443" for host in demo.hosts}
