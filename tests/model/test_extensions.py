@@ -58,7 +58,7 @@ def test_the_preview_refuses_an_upgrade_that_removes_the_extensions_of_talos_ima
 
 @pytest.mark.parametrize("spec", [UPGRADE, replace(UPGRADE, extensions=0)], ids=["kept", "removed"])
 def test_the_update_stops_before_the_drain_if_the_preview_saw_no_node(life, monkeypatch, spec):
-    monkeypatch.setattr(extensions, "preview_loss", lambda *_: None)
+    monkeypatch.setattr(extensions, "preview_upgrade", lambda *_: None)
 
     for _ in range(2):
         assert not _up(life, spec).ok
@@ -116,6 +116,26 @@ def test_a_replaced_node_keeps_the_extensions_of_an_image_with_an_older_talos():
     assert life.engine.refresh().ok
     assert _up(life, replace(UPGRADE, schematic_id=OWN)).ok
     assert _systems(life) == {(talos_version(1), OWN)}
+
+
+def test_an_upgrade_warns_of_each_node_whose_image_has_another_schematic_than_the_set_one(life):
+    life.world.images["4711"] = (talos_version(0), schematic(3))
+    grown = replace(SINGLE, pools={"worker": Pool(count=2)})
+    assert _up(life, grown).ok
+
+    assert _up(life, replace(grown, talos=1, schematic_id=OWN)).ok
+
+    (warning,) = {text for text in life.world.warnings if "extensions" in text}
+    assert f"demo-worker-2 runs the schematic {schematic(3)}" in warning
+
+
+@pytest.mark.parametrize("before", [OWN, ""], ids=["changed", "added"])
+def test_an_upgrade_to_another_schematic_does_not_warn_if_nothing_unnamed_is_lost(before):
+    life = started(SINGLE)
+    assert _up(life, replace(SINGLE, schematic_id=before)).ok
+
+    assert _up(life, replace(UPGRADE, schematic_id=schematic(3))).ok
+    assert "extensions" not in str(life.world.warnings)
 
 
 def test_other_changes_need_no_schematic(life):

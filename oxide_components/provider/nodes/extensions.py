@@ -7,6 +7,7 @@ from oxide_components.clients.talos.node_api import Extensions, TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.run_data.caches import Outages
@@ -74,22 +75,51 @@ def refuse_loss(node: NodeView, wanted: WantedNode, machine: TalosNode) -> None:
         raise OxideError(reason)
 
 
-def preview_loss(node: NodeInputs, recorded: NodeInputs) -> None:
-    """Like `refuse_loss`, but skip a node that does not answer."""
+def preview_upgrade(
+    node: NodeInputs, before: NodeInputs, recorded: NodeView, wanted: WantedNode
+) -> None:
+    """Like `refuse_loss`. Only warn if the schematic may be the user's choice, as with `join`."""
+    is_guarded = may_have_unnamed(recorded, wanted)
+    if wanted.pins_schematic and not is_guarded:
+        return
+    running = _running_extensions(node, before)
+    if running is None or not _has_any(running):
+        return
+    if is_guarded:
+        raise OxideError(loss_reason(node.node_name, running))
+    if _is_replaced(running, recorded, wanted):
+        image = f"the schematic {running.schematic}" if running.schematic else "its own image"
+        log_warning(
+            node.urn,
+            f"{node.node_name} runs {image}, but the upgrade installs {wanted.schematic_id[:8]}..., "
+            "which may lack its extensions. To keep them, give the cluster a schematic that has "
+            "them (docs/talos.md#how-the-image-is-built)",
+        )
+
+
+def _running_extensions(node: NodeInputs, before: NodeInputs) -> Extensions | None:
+    """Return None if the node does not answer. `refuse_loss` then runs before its drain."""
     outages = Outages.of(node)
     if not (node.talosconfig and is_known(node.talosconfig)) or outages.is_talos_silent:
-        return
+        return None
     try:
         with Talosctl(node.talosconfig) as talosctl:
-            address = recorded.private_address
-            machine = TalosNode(talosctl, node.node_name, address, recorded.control_planes)
-            running = machine.extensions(QUICK_API_TIMEOUT)
+            address = before.private_address
+            machine = TalosNode(talosctl, node.node_name, address, before.control_planes)
+            return machine.extensions(QUICK_API_TIMEOUT)
     except OxideError:
-        # The update repeats the check before it drains the node.
         outages.is_talos_silent = True
-        return
-    if reason := loss_reason(node.node_name, running):
-        raise OxideError(reason)
+        return None
+
+
+def _is_replaced(running: Extensions, recorded: NodeView, wanted: WantedNode) -> bool:
+    if not is_known(wanted.schematic_id):
+        return False
+    if not running.schematic:
+        # No ID shows whether the schematic has the same extensions as such an image.
+        return wanted.schematic_id == EMPTY_SCHEMATIC
+    is_named = running.schematic == recorded.schematic
+    return not is_named and running.schematic != wanted.schematic_id
 
 
 def _has_any(running: Extensions) -> bool:

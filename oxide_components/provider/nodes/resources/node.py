@@ -350,16 +350,10 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
             config_change.refuse_fixed_changes(news, before, after)
             if news.held and is_known(news.held):
                 config_change.refuse_unreadable(news, after, olds.talos_version, news.held)
-    if _may_lose_extensions(olds, news):
-        extensions.preview_loss(news, olds)
-
-
-def _may_lose_extensions(olds: NodeProps, news: NodeProps) -> bool:
-    wanted = news.wanted
     is_upgrade = is_known(news.talos_version) and news.talos_version != olds.talos_version
     # After an unfinished change, only the journal knows where the extensions came from.
-    is_certain = is_upgrade and not (olds.pending or wanted.is_held)
-    return is_certain and extensions.may_have_unnamed(olds.view, wanted)
+    if is_upgrade and not (olds.pending or news.wanted.is_held):
+        extensions.preview_upgrade(news, olds, olds.view, news.wanted)
 
 
 def _check_step(before: str, news: NodeProps) -> None:
