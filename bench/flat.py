@@ -280,7 +280,7 @@ cilium = kubernetes.helm.v3.Release(
         worker_count=workers,
         network_cidr=str(cluster_config.network.cidr),
         pod_cidr=settings["pod_cidr"],
-        modes=CiliumModes(),
+        modes=CiliumModes(encryption="wireguard"),
     ),
     timeout=900,
     atomic=False,

@@ -11,6 +11,7 @@ import yaml
 from lab import foreground, paths
 from lab.errors import LabError
 from lab.instance import Lab, write_private
+from lab.kernel import has_wireguard
 from lab.program import project_name
 
 _DEFAULTS = {
@@ -22,6 +23,7 @@ _DEFAULTS = {
 }
 """Values for the settings that the user has not set, by path."""
 
+_ENCRYPTION = "cilium.encryption"
 _CHART = "cilium.chart"
 _CHARTS = {False: "./lab/charts/cilium", True: "./.lab/real/chart"}
 """The Cilium chart for real nodes (True) and emulated nodes (False)."""
@@ -48,6 +50,8 @@ def select(lab: Lab) -> None:
     # The chart setting may be left over from a lab with the other kind of nodes.
     if chart is None or (chart in _CHARTS.values() and chart != _CHARTS[lab.has_real_nodes]):
         missing[_CHART] = _CHARTS[lab.has_real_nodes]
+    if lab.has_real_nodes and not _is_set(settings, _ENCRYPTION) and not has_wireguard():
+        missing[_ENCRYPTION] = "none"
     arguments = [f"--plaintext={path}={value}" for path, value in missing.items()]
     if settings.get("hcloud:endpoint") != lab.endpoint or "hcloud:token" not in settings:
         arguments.append(f"--plaintext=hcloud:endpoint={lab.endpoint}")

@@ -6,9 +6,7 @@ Create a cluster with one component:
     import pulumi
     import oxide_components as oxide
 
-    cluster = oxide.Cluster(
-        "prod", {"workers": 3, "pod_cidr": "10.0.128.0/17", "talos": {"disk_encryption": True}}
-    )
+    cluster = oxide.Cluster("prod", {"workers": 3, "pod_cidr": "10.0.128.0/17"})
     pulumi.export("prod", cluster.outputs)
 
 Or build the same cluster from separate components:
@@ -21,15 +19,13 @@ Or build the same cluster from separate components:
             "image": oxide.Image("image", {}),
             "secrets": oxide.TalosSecrets("secrets", {}),
             "cluster_name": "prod",
-            "disk_encryption": True,
         },
     )
     oxide.WorkerPool("worker", {"control_plane": plane, "count": 3})
     oxide.CiliumRelease("cilium", {"control_plane": plane})
     pulumi.export("prod", plane.outputs)
 
-Set `pod_cidr` and `disk_encryption` before you create the cluster. By default, it has room for only
-32 nodes, and its disks are not encrypted.
+Set `pod_cidr` before you create the cluster. By default, it has room for only 32 nodes.
 """
 
 from importlib import import_module

@@ -17,7 +17,6 @@ plane = oxide.ControlPlane(
         "count": config.get_int("controlPlanes", 3),
         "server_type": config.get("controlPlaneServerType"),
         "kubernetes_version": config.get("kubernetesVersion"),
-        "disk_encryption": config.get_bool("diskEncryption"),
         "cluster_config_patches": config.get_object("patches"),
         "deletion_protection": config.get_bool("deletionProtection"),
     },

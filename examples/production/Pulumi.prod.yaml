@@ -11,12 +11,10 @@ config:
   # Replace `current` with the CIDRs of your office or VPN.
   production:adminCidrs: [current]
   production:talos:
-    diskEncryption: true
     workloadIsolation: true
     filesystemTrim: true
   production:cilium:
     version: 1.20.6
-    encryption: wireguard
   production:backup:
     schedule: 0 3 * * *
     bucket: # replace it with yours

@@ -7,7 +7,6 @@ const cluster = new oxide.Cluster("cluster", {
   clusterName: pulumi.getStack(),
   workers: config.getNumber("workers") ?? 2,
   podCidr: config.get("podCidr"),
-  talos: { diskEncryption: config.getBoolean("diskEncryption") },
   deletionProtection: config.getBoolean("deletionProtection") ?? true,
 });
 

@@ -6,7 +6,6 @@ packages:
 config:
   workers: { type: integer, default: 2 }
   podCidr: { type: string, default: 10.0.16.0/20 }
-  diskEncryption: { type: boolean, default: false }
   deletionProtection: { type: boolean, default: true }
 resources:
   cluster:
@@ -15,8 +14,6 @@ resources:
       clusterName: ${pulumi.stack}
       workers: ${workers}
       podCidr: ${podCidr}
-      talos:
-        diskEncryption: ${diskEncryption}
       deletionProtection: ${deletionProtection}
   batch:
     type: oxide:WorkerPool

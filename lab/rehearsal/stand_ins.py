@@ -10,6 +10,7 @@ import yaml
 
 from lab import paths
 from lab.errors import LabError
+from lab.kernel import has_wireguard
 from lab.rehearsal.real_stack import RealStack, Settings
 
 Object = dict[str, Any]
@@ -58,6 +59,8 @@ def adapt_to_lab(
                 unknown.append(f"{group}.{key}")
     chart = paths.REAL_NODES / "chart" if has_real_nodes else "./lab/charts/cilium"
     adapted["cilium"]["chart"] = str(chart)
+    if has_real_nodes and not has_wireguard():
+        adapted["cilium"]["encryption"] = "none"
     adapted["backup"]["directory"] = "etcd-snapshots"
     for name, chart in _CHARTS.items():
         addon = adapted["addons"].get(name)

@@ -27,6 +27,7 @@ from oxide_components.provider.addons.metadata_policy import metadata_rules
 from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of
+from oxide_components.settings.safe_defaults import with_encryption
 
 from .addons.helm_release import RELEASE_TIMEOUT, helm_release
 from .addons.lost_changes import restore_count
@@ -222,16 +223,17 @@ def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
     config = cluster.config
     version = cluster.identity.cilium_version
     values: Any = computed(
-        lambda chart_version, user_values: cilium_values(
+        lambda chart_version, safe_defaults, user_values: cilium_values(
             control_plane_count=config.control_planes,
             worker_count=config.untainted_workers,
             network_cidr=str(config.network.cidr),
             pod_cidr=str(config.pod_cidr),
-            modes=config.cilium,
+            modes=with_encryption(config, safe_defaults).cilium,
             user_values=user_values,
             version=chart_version,
         ),
         version,
+        cluster.safe_defaults,
         input_of(config.cilium, lambda chart: chart.values),
     )
     if "cilium" in config.secret_keys:

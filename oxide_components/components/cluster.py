@@ -38,7 +38,7 @@ class Cluster(pulumi.ComponentResource):
     """
     A whole Talos Kubernetes cluster on Hetzner Cloud.
 
-        cluster = Cluster("prod", {"pod_cidr": "10.0.128.0/17", "talos": {"disk_encryption": True}})
+        cluster = Cluster("prod", {"pod_cidr": "10.0.128.0/17"})
 
     The arguments are the stack settings in snake_case, and all of them have defaults. Set these two
     before you create the cluster. By default, it has room for only 32 nodes, and its disks are not

@@ -92,7 +92,6 @@ class ControlPlane(Part):
                 "firewall": firewall,
                 "image": image,
                 "secrets": secrets,
-                "disk_encryption": True,
             },
         )
 

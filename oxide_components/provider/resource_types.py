@@ -6,7 +6,14 @@ from oxide_components.engine.history import PREVIOUS_HISTORY, PreviousHistory
 from oxide_components.engine.life_cycle import LifeCycles
 from oxide_components.engine.resource import Resource
 
-from .addons import cloud_nodes, gateway_api, random_secrets, release_drift, rollout
+from .addons import (
+    cloud_nodes,
+    existing_classes,
+    gateway_api,
+    random_secrets,
+    release_drift,
+    rollout,
+)
 from .autoscaling import autoscaled_pool
 from .bootstrap import api_gate, bootstrap
 from .hetzner import deletion_resource as deletion
@@ -37,6 +44,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     config_check.ConfigCheck,
     deletion.Deletion,
     destroy_guard.DestroyGuard,
+    existing_classes.ExistingClasses,
     gateway_api.GatewayApi,
     identity.ClusterIdentity,
     kubernetes_version.KubernetesVersion,

@@ -1,6 +1,6 @@
 """The lists in Oxide's Helm values for the add-ons. A user's list replaces them."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
@@ -19,6 +19,9 @@ TOLERATE_NOT_READY: Final = {
     "effect": "NoSchedule",
 }
 TOLERATE_ALL: Final = {"operator": "Exists"}
+
+ALL_CLASSES: Final = "*"
+"""Stands for every storage class in a list of their names."""
 
 ENCRYPTION_PARAMETERS: Final = {
     "csi.storage.k8s.io/node-publish-secret-name": ENCRYPTION_SECRET,
@@ -43,7 +46,29 @@ def is_encrypted(storage_class: Mapping[str, Any]) -> bool:
 
 def _storage_class(name: str, driver: CsiAddon) -> dict[str, Any]:
     is_default = name == driver.default_storage_class
-    return {"name": name, "defaultStorageClass": is_default, "reclaimPolicy": "Delete"}
+    return {"name": name, "defaultStorageClass": is_default}
+
+
+def with_reclaim_policies(
+    values: Mapping[str, Any], driver: CsiAddon, deleting: Collection[str]
+) -> Mapping[str, Any]:
+    """
+    Give each storage class in the driver's merged Helm values a policy, unless it has one.
+
+    `deleting` names the classes that the cluster already has with the policy `Delete`.
+    """
+    classes = values.get("storageClasses")
+    if not isinstance(classes, list | tuple):
+        return values
+
+    def with_policy(entry: Any) -> Any:
+        if not isinstance(entry, Mapping) or entry.get("reclaimPolicy"):
+            return entry
+        deletes = entry.get("name") in deleting or ALL_CLASSES in deleting
+        default = "Delete" if deletes else "Retain"
+        return {**entry, "reclaimPolicy": driver.reclaim_policy or default}
+
+    return {**values, "storageClasses": list(map(with_policy, classes))}
 
 
 def mappings_in(value: object) -> list[dict[str, Any]]:

@@ -82,6 +82,7 @@ def cilium_values(
         pod_cidr: The pod CIDR. In tunnel mode, traffic to it is not masqueraded.
         user_values: Helm values to deep-merge into the result. Lists are replaced, not merged.
     """
+    encryption = modes.encryption or "none"
     values: dict[str, Any] = {
         "ipam": {"mode": "kubernetes"},
         "k8s": {"requireIPv4PodCIDR": True},
@@ -93,12 +94,10 @@ def cilium_values(
         # Autodetection would use the public interface, whose MTU is larger than the private
         # network's.
         "MTU": PRIVATE_NETWORK_MTU,
-        "bpf": _bpf(modes.encryption),
+        "bpf": _bpf(encryption),
         # Native acceleration fails where the network card lacks XDP. With XDP, a request that one
         # node forwards to another bypasses the encryption.
-        "loadBalancer": {
-            "acceleration": "best-effort" if modes.encryption == "none" else "disabled"
-        },
+        "loadBalancer": {"acceleration": "best-effort" if encryption == "none" else "disabled"},
         # Talos mounts cgroups itself.
         "cgroup": {"autoMount": {"enabled": False}, "hostRoot": "/sys/fs/cgroup"},
         "securityContext": {"capabilities": _capabilities()},
@@ -116,7 +115,7 @@ def cilium_values(
         # Hetzner networks are layer 3: nodes reach each other only through the gateway.
         "autoDirectNodeRoutes": False,
         **_routing(modes, network_cidr, pod_cidr),
-        "encryption": _ENCRYPTION[modes.encryption],
+        "encryption": _ENCRYPTION[encryption],
         "hubble": _hubble(modes.hubble),
         # With `auto`, the GatewayClass would depend on whether Helm has discovered the CRDs yet.
         "gatewayAPI": {

@@ -58,6 +58,11 @@ class ModeSelection:
         if current is INVALID:
             return cilium
         switches = switches_in(_values(cilium), key)
+        if current is None:
+            # Only the encryption can be unset. Its default needs switches that agree with it.
+            current = "none"
+            if _differences(switches, MODES[key]["wireguard"]):
+                cilium = cilium.with_values(encryption=current)
         mode = _closest_mode(key, switches, current)
         if mode is None:
             self.problems += _impossible_switches(key, switches)

@@ -24,6 +24,8 @@ History = Sequence[str] | None
 """The `fingerprints` of the problems that a cluster already has. None if it may have any."""
 
 SERVER_NEED = "server"
+VALUE_NEED = "value"
+"""Begins the entries of `unless_recorded`. By itself, it marks a history that has these entries."""
 
 
 class Verdict(NamedTuple):
@@ -61,7 +63,20 @@ def is_new_need(entry: str, recorded: Sequence[str]) -> bool:
 
     Without a record, as in a restore into a new stack, only a missing server is surely new.
     """
+    if entry.startswith(need(VALUE_NEED, "")) and VALUE_NEED not in recorded:
+        return False
     return entry not in recorded if recorded else entry.startswith(need(SERVER_NEED, ""))
+
+
+def unless_recorded(problem: Problem) -> Problem:
+    """Reject a value that no resource checks, unless the cluster's history already has it."""
+    return replace(problem, level=ONLY_NEW, blocks=(need(VALUE_NEED, fingerprint(problem)),))
+
+
+def value_needs(problems: Iterable[Problem]) -> list[str]:
+    """Return the history's entries for the problems that `unless_recorded` has made."""
+    entries = (entry for problem in problems for entry in problem.blocks)
+    return [VALUE_NEED, *(entry for entry in entries if entry.startswith(need(VALUE_NEED, "")))]
 
 
 def assumed_history(*, may_exist: bool, is_restore: bool = False) -> History:

@@ -13,6 +13,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.mocked import ADDRESS
 from oxide_components.provider.rotation.keyring import Keyring
 from oxide_components.settings.cilium_values import merge
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 
 from .values import CLIENT_CONFIGURATION, IMAGES, JOIN, KUBECONFIG, MACHINE_SECRETS, plain
 
@@ -98,6 +99,7 @@ def _identity(inputs: _Values, number: int) -> _Values:
         "cilium_version": inputs.get("cilium_version") or versions.DEFAULT_CILIUM_VERSION,
         "admin_cidrs": [ADDRESS] if inputs.get("detect_admin_cidrs") else [],
         "first_generation": inputs.get("generation"),
+        "safe_defaults": list(SAFE_DEFAULTS),
         "uid": f"{number:016x}",
     }
 
@@ -142,6 +144,7 @@ _OUTPUTS: Final[Mapping[str, Callable[[_Values, int], _Values]]] = {
         "keyring": Keyring.create(int(inputs["generation"]), None).dump()
     },
     "oxide:index:ClusterIdentity": _identity,
+    "oxide:index:ExistingClasses": lambda *_: {"deleting": []},
     "oxide:index:IpsecKey": lambda *_: {"keys": "planted-ipsec-key"},
     "oxide:index:Passphrase": lambda *_: {"value": "planted-passphrase"},
     "oxide:index:RolloutBaseline": lambda *_: {"versions": {}},

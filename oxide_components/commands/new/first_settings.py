@@ -14,10 +14,8 @@ from oxide_components.common.facts.document_kinds import NEWER_TALOS
 from oxide_components.common.formats.spellings import SWITCHES
 
 SECURE_SETTINGS: Final = {
-    "cilium.encryption": "wireguard",
     "addons.csi.encryptedStorageClass": "true",
     "addons.csi.defaultStorageClass": "hcloud-volumes-encrypted",
-    "talos.diskEncryption": "true",
     "talos.workloadIsolation": "true",
     "talos.filesystemTrim": "true",
 }

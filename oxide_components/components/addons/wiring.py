@@ -14,25 +14,30 @@ from oxide_components.common.facts.naming import (
     ENCRYPTION_SECRET,
     PASSPHRASE_KEY,
 )
-from oxide_components.engine.component import computed
+from oxide_components.engine.component import computed, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.own_command import spelled
 from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
-from oxide_components.provider.addons.chart_objects import chart_objects
+from oxide_components.provider.addons.chart_objects import ChartObject, chart_objects
 from oxide_components.provider.addons.cloud_nodes import CloudNodes, CloudNodesProps
+from oxide_components.provider.addons.existing_classes import ExistingClasses, ExistingClassesProps
 from oxide_components.provider.addons.needed_crds import needed_crds
 from oxide_components.provider.addons.random_secrets import Passphrase, PassphraseProps
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftProps
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.nodes.node_info import NodeInfo
-from oxide_components.settings.chart_lists import storage_classes
+from oxide_components.settings.chart_lists import (
+    storage_classes,
+    with_reclaim_policies,
+)
 from oxide_components.settings.checks.helm_lists import storage_class_list_problems
 from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import input_of
+from oxide_components.settings.safe_defaults import RETAINED_VOLUMES
 from oxide_components.settings.schema.charts import (
     SETTING_OF_RELEASE,
     Chart,
@@ -71,6 +76,7 @@ class Addons:
 
     credentials: Credentials | None = None
     """The Secret with the Hetzner token. None without the cloud controller and the CSI driver."""
+    _deleting_classes: pulumi.Input[Sequence[str]] = ()
 
     def __init__(
         self,
@@ -89,9 +95,11 @@ class Addons:
         self.rollouts = rollouts
         self.before_cilium = waits_for([rollouts.baseline])
 
-    def declare_early(self, account: Account) -> None:
+    def declare_early(self, account: Account, safe_defaults: pulumi.Output[Sequence[str]]) -> None:
         """Declare the cloud controller. Nodes run no ordinary pods until it initializes them."""
         opts = self._in_cluster
+        if (driver := self._config.addons.csi) and driver.reclaim_policy is None:
+            self._deleting_classes = self._existing_classes(safe_defaults)
         if guarded_addons(self._config):
             name = self._scope.name("hcloud")
             self.credentials = hcloud_credentials(name, account, self._network_id, opts)
@@ -99,6 +107,18 @@ class Addons:
             values = cloud_controller_values(self._config, self.credentials)
             opts = options_after(opts, self.before_cilium)
             self.before_cilium = [self._release("cloud-controller", controller, values, opts)]
+
+    def _existing_classes(
+        self, safe_defaults: pulumi.Output[Sequence[str]]
+    ) -> pulumi.Output[list[str]]:
+        retains = safe_defaults.apply(lambda recorded: RETAINED_VOLUMES in recorded)
+        props = ExistingClassesProps(
+            kubeconfig=cast_input(self._kubeconfig), retains_by_default=cast_input(retains)
+        )
+        name = self._scope.name("existing-classes")
+        classes = ExistingClasses(name, props, self._scope.options())
+        unknown_if_skipped(classes, "deleting")
+        return pulumi.Output.unsecret(classes.deleting)
 
     def await_cilium(self, release: kubernetes.helm.v3.Release) -> pulumi.Resource:
         """Wait for Cilium, and for the cloud controller, which tells load balancers of drains."""
@@ -111,7 +131,9 @@ class Addons:
         values = [input_of(chart, lambda own: own.values) for chart in enabled]
         # A Python program's values are always stored as secrets, but its messages show them.
         is_secret = "addons" in self._config.secret_keys and self._config.form == "stack"
-        objects = computed(partial(_objects, enabled, is_secret=is_secret), *values)
+        objects = computed(
+            partial(_objects, enabled, is_secret=is_secret), self._deleting_classes, *values
+        )
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
             releases=[type(chart).chart for chart in enabled],
@@ -202,6 +224,9 @@ class Addons:
             own = computed(with_endpoint, own, self.credentials)
         if "addons" in self._config.secret_keys:
             own = pulumi.Output.secret(own)
+        merged: Any = pulumi.Output.all(values, own).apply(lambda both: merge(*both))
+        if isinstance(addon, CsiAddon):
+            merged = computed(with_reclaim_policies, merged, addon, self._deleting_classes)
         release: pulumi.Resource = helm_release(
             self._scope.name(name),
             # Always name the release after the official chart, even if the user has set a different
@@ -210,7 +235,7 @@ class Addons:
             version=addon.version,
             chart=self._config.stored("addons", addon.chart),
             repository=addon.address and self._config.stored("addons", addon.address),
-            values=pulumi.Output.all(values, own).apply(lambda both: merge(*both)),
+            values=merged,
             kubeconfig=self._kubeconfig,
             opts=opts,
             take_ownership=bool(self._config.backup.restore_from),
@@ -220,14 +245,20 @@ class Addons:
         return release
 
 
-def _objects(charts: Sequence[Chart], *user_values: Mapping[str, Any], is_secret: bool) -> Any:
-    objects = []
+def _objects(
+    charts: Sequence[Chart],
+    deleting: Sequence[str],
+    *user_values: Mapping[str, Any],
+    is_secret: bool,
+) -> Any:
+    objects: list[ChartObject] = []
     for chart, values in zip(charts, user_values, strict=True):
-        own = {"storageClasses": storage_classes(chart)} if isinstance(chart, CsiAddon) else {}
         has_secret_names = is_secret and "storageClasses" in values
-        objects += [
-            *chart_objects(type(chart).chart, merge(own, values), is_secret=has_secret_names)
-        ]
+        merged = values
+        if isinstance(chart, CsiAddon):
+            own = {"storageClasses": storage_classes(chart)}
+            merged = with_reclaim_policies(merge(own, values), chart, deleting)
+        objects += chart_objects(type(chart).chart, merged, is_secret=has_secret_names)
     return dump(objects)
 
 

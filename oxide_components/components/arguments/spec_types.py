@@ -51,8 +51,8 @@ class CiliumReleaseSettings(TypedDict, total=False):
     """
     encryption: Literal["none", "wireguard", "ipsec"] | None
     """
-    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. A change restarts
-    Cilium. Default: `none`.
+    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`,
+    but an unencrypted cluster from Oxide 0.14 or older stays unencrypted. A change restarts Cilium.
     """
     hubble: Literal["off", "metrics", "relay", "ui"] | None
     """
@@ -178,8 +178,8 @@ class ControlPlaneSettings(TypedDict, total=False):
     disk_encryption: bool | None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID. To encrypt an existing node, replace it with `oxide replace`. For new nodes only. Default:
-    `false`.
+    UUID. Default: true, except for nodes whose patches have their own keys, and an unencrypted
+    cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
     """
     workload_isolation: bool | None
     """

@@ -125,6 +125,12 @@ class CsiDict(ChartDict, total=False):
     """
     default_storage_class: str | None
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
+    reclaim_policy: Literal["Retain", "Delete"] | None
+    """
+    Whether the storage classes keep a volume when its PVC is deleted (`Retain`), or delete it with
+    its data (`Delete`). Default: `Retain`, but a class that the cluster already has keeps its
+    policy.
+    """
 
 
 class MetricsServerDict(ChartDict, total=False):
@@ -168,8 +174,8 @@ class CiliumDict(ChartDict, total=False):
     """
     encryption: Literal["none", "wireguard", "ipsec"] | None
     """
-    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. A change restarts
-    Cilium. Default: `none`.
+    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`,
+    but an unencrypted cluster from Oxide 0.14 or older stays unencrypted. A change restarts Cilium.
     """
     hubble: Literal["off", "metrics", "relay", "ui"] | None
     """
@@ -361,8 +367,8 @@ class TalosDict(TypedDict, total=False):
     disk_encryption: bool | None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID. To encrypt an existing node, replace it with `oxide replace`. For new nodes only. Default:
-    `false`.
+    UUID. Default: true, except for nodes whose patches have their own keys, and an unencrypted
+    cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
     """
     workload_isolation: bool | None
     """

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
 import pulumi
@@ -19,6 +20,7 @@ from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.talos_secrets import TalosSecrets
 from oxide_components.components.worker_pool import WorkerPool
 from oxide_components.engine.scope import Scope
+from oxide_components.errors import Problem
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from oxide_components.provider.hetzner.ssh_key import SshKey
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
@@ -54,6 +56,7 @@ class Assembly:
     identity: ClusterIdentity = field(init=False)
     check: pulumi.Resource = field(init=False)
     """The resource that validates the settings. Everything but the network waits for it."""
+    late_warnings: pulumi.Output[frozenset[Problem]] = field(init=False)
     admin_cidrs: pulumi.Input[Sequence[str]] = field(init=False)
     balancer: ApiLoadBalancer | None = field(init=False)
     rotation: Rotation | None = field(init=False)
@@ -71,6 +74,15 @@ class Assembly:
     @property
     def is_composed(self) -> bool:
         return self.image is not None
+
+    @cached_property
+    def safe_defaults(self) -> pulumi.Output[Sequence[str]]:
+        """See `settings.safe_defaults`. Empty while `--target` skips the update of the record."""
+        # A preview treats a missing output as unknown, and `future` turns that into None.
+        recorded: pulumi.Output[Any] = pulumi.Output.from_input(
+            self.identity.safe_defaults.future()
+        )
+        return recorded.apply(lambda settings: settings or ())
 
     @property
     def firewalls(self) -> list[Firewall]:

@@ -13,6 +13,7 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import after_outputs, hetzner_labels
+from oxide_components.settings.safe_defaults import choices
 
 from . import resource_args
 from .context import Assembly
@@ -42,6 +43,7 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
         "history": "" if _has_own_check(cluster) else first_history(config),
         "unmet_needs": "" if _has_own_check(cluster) else unmet_needs(config),
         "is_restore": _is_restore(config),
+        "choices": choices(config),
     }
     return ClusterIdentity(scope.name("identity"), args, options)
 
@@ -60,6 +62,8 @@ def declare_settings_check(cluster: Assembly) -> pulumi.Resource:
         history=cast_input(first_history(config)),
         unmet_needs=cast_input(unmet_needs(config)),
         is_restore=_is_restore(config),
+        choices=choices(config),
+        safe_defaults=cast_input(cluster.safe_defaults),
     )
     options = cluster.scope.options(depends_on=[cluster.identity, *after_outputs(config)])
     check = ConfigCheck(cluster.scope.name("config-check"), props, options)

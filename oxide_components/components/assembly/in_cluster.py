@@ -76,7 +76,7 @@ def declare_cloud_controller(cluster: Assembly) -> Addons:
     addons = Addons(
         cluster.config, network_id, cluster.in_cluster, kubeconfig, rollouts, cluster.scope
     )
-    addons.declare_early(cluster.account)
+    addons.declare_early(cluster.account, cluster.safe_defaults)
     return addons
 
 

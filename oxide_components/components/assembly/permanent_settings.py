@@ -32,7 +32,7 @@ def permanent_settings(config: ClusterConfig) -> str:
     room = f"room for {most_nodes} nodes"
     if most_nodes > MAX_SERVERS_PER_NETWORK:
         room += f", of which Hetzner allows {MAX_SERVERS_PER_NETWORK}"
-    encryption = "on" if config.talos.disk_encryption else "off"
+    encryption = "off" if config.talos.disk_encryption is False else "on"
     lines = (
         f"{config.cluster_name} is a new cluster. These choices are permanent (docs/production.md):",
         f"location: {locations}, in the network zone {config.network_zone}",

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 from dataclasses import replace
-from typing import Any
+from typing import Any, cast
 
 import pulumi
 
@@ -39,6 +39,7 @@ from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, n
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.outputs import hetzner_labels, input_of
+from oxide_components.settings.safe_defaults import ENCRYPTED_DISKS
 from oxide_components.settings.schema.invalid_values import Pending, known
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
@@ -162,8 +163,13 @@ def cluster_args(cluster: Assembly) -> ClusterArgs:
     config = cluster.config
     identity = cluster.identity
     hostname = input_of(config, lambda resolved: resolved.api_hostname)
+    facts = facts_of(config.with_values(api_hostname=hostname), identity.talos_version)
+    if config.talos.disk_encryption is None:
+        # None instead of False, so that the stack output `join` of an older cluster stays the same.
+        is_on = cluster.safe_defaults.apply(lambda recorded: ENCRYPTED_DISKS in recorded or None)
+        facts["disk_encryption"] = facts["encrypts_by_default"] = cast(bool, is_on)
     return ClusterArgs(
-        **facts_of(config.with_values(api_hostname=hostname), identity.talos_version),
+        **facts,
         kubernetes_version=identity.kubernetes_version,
         config_contract=identity.contract,
         machine_secrets=cluster.secrets.machine_secrets,

@@ -15,7 +15,7 @@ from . import foundation, identity, in_cluster, nodes, resource_args
 from .context import Assembly
 from .destroy_steps import declare_destroy_guard
 from .outputs import set_outputs
-from .warnings import log_warnings
+from .warnings import late_warnings, log_warnings
 
 
 def declare_cluster(
@@ -25,6 +25,7 @@ def declare_cluster(
     cluster.identity = identity.declare_identity(cluster)
     cluster.check = identity.declare_settings_check(cluster)
     identity.attach_components(cluster)
+    cluster.late_warnings = late_warnings(cluster)
 
     foundation.declare_network(cluster)
     cluster.admin_cidrs = foundation.declare_firewalls(cluster)

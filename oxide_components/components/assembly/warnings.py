@@ -6,7 +6,9 @@ that began, and the last that of the last update that succeeded.
 """
 
 import json
-from collections.abc import Mapping
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pulumi
@@ -17,10 +19,12 @@ from oxide_components.engine.wording import worded
 from oxide_components.errors import Problem
 from oxide_components.provider.identity import protections
 from oxide_components.provider.identity.desired_versions import untested_warnings
+from oxide_components.redaction import SECRET_TEXT
+from oxide_components.settings.checks.all_checks import default_warnings
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.needs import needs
 from oxide_components.settings.outputs import input_of, pending_paths
-from oxide_components.settings.policy import fingerprints, judge
+from oxide_components.settings.policy import fingerprint, fingerprints, judge, value_needs
 
 from .context import Assembly
 from .unread_settings import warn_of_unread_settings
@@ -32,7 +36,8 @@ def first_history(config: ClusterConfig) -> pulumi.Input[str]:
             # Return an unknown Output. In an update, it depends on the skipped resource.
             return input_of(config, lambda settings: settings)
         problems = fingerprints(validated.warned_of)
-        return " ".join([*protections.enabled(validated), *problems, *needs(validated)])
+        values = value_needs(validated.warned_of)
+        return " ".join([*protections.enabled(validated), *problems, *values, *needs(validated)])
 
     return config.once_validated(history)
 
@@ -47,15 +52,14 @@ def unmet_needs(config: ClusterConfig) -> pulumi.Input[str]:
 
 def last_history(cluster: Assembly) -> pulumi.Input[str]:
     return apply_all(
-        lambda first, untested: " ".join([first, *fingerprints(untested)]),
+        lambda first, late: " ".join([first, *fingerprints(late)]),
         first_history(cluster.config),
-        _untested_versions(cluster),
+        cluster.late_warnings,
     )
 
 
 def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
     parent = cluster.scope.parent
-    untested = _untested_versions(cluster)
     logged: set[str] = set()
 
     def log(text: str) -> None:
@@ -75,9 +79,9 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
 
         applied = await previous_history(last)
         log_new(config.warned_of, applied)
-        versions = judge(await untested.future() or (), applied).warnings
+        late = judge(await cluster.late_warnings.future() or (), applied).warnings
         lost = set(applied) - set(begun) - set(protections.enabled(config))
-        for text in (*(problem.text() for problem in versions), *protections.reminders(lost)):
+        for text in (*(problem.text() for problem in late), *protections.reminders(lost)):
             log(worded(text, await parent.urn.future(), form=config.form))
 
     def start(config: ClusterConfig) -> pulumi.Output[None]:
@@ -86,17 +90,28 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
     cluster.config.once_validated(start)
 
 
-def _untested_versions(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:
-    """
-    Return the warnings about untested versions.
+def late_warnings(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:
+    """Return the warnings that depend on what the settings leave to the identity."""
 
-    Only the identity knows the versions that the settings leave open.
-    """
-    if not cluster.config.rollout.untested_versions:
-        return pulumi.Output.from_input(frozenset[Problem]())
+    def warnings(
+        config: ClusterConfig, safe_defaults: Sequence[str], *versions: str
+    ) -> frozenset[Problem]:
+        found = [_masked(problem, config) for problem in default_warnings(config, safe_defaults)]
+        if config.rollout.untested_versions:
+            found += untested_warnings(*versions)
+        return frozenset(found)
+
     return apply_all(
-        lambda *versions: frozenset(untested_warnings(*versions)),
+        warnings,
+        cluster.config.late or cluster.config,
+        cluster.safe_defaults,
         cluster.identity.talos_version,
         cluster.identity.cilium_version,
         cluster.identity.kubernetes_version,
     )
+
+
+def _masked(problem: Problem, config: ClusterConfig) -> Problem:
+    if re.split(r"[.\[]", problem.setting)[0] not in config.secret_keys:
+        return problem
+    return replace(problem, value=SECRET_TEXT, evidence=fingerprint(problem))

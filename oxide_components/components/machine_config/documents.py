@@ -23,6 +23,7 @@ from oxide_components.common.facts.naming import (
 from oxide_components.common.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.properties import cast_input
+from oxide_components.settings.checks.disk_encryption import encryption_documents, has_disk_keys
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 
 if TYPE_CHECKING:
@@ -80,6 +81,10 @@ class ClusterFacts(Ranges):
     """
     disk_encryption: NotRequired[bool]
     """Encrypt the partitions STATE and EPHEMERAL of new servers. Default: false."""
+    encrypts_by_default: NotRequired[bool]
+    """Whether `disk_encryption` yields to patches that have their own keys. Default: false."""
+    has_csi: NotRequired[bool]
+    """Whether the CSI driver attaches volumes, which no patch may format. Default: false."""
     workload_isolation: NotRequired[bool]
     """Isolate the kubelet and pods from Talos' own services. Needs Talos 1.14. Default: false."""
     filesystem_trim: NotRequired[bool]
@@ -107,6 +112,8 @@ def facts_of(settings: "Settings", talos_version: pulumi.Input[str]) -> ClusterF
     # must not change for stacks that do not use these features.
     if settings.talos.disk_encryption:
         facts["disk_encryption"] = True
+    if settings.addons.csi:
+        facts["has_csi"] = True
     if settings.talos.workload_isolation:
         facts["workload_isolation"] = True
     if settings.talos.filesystem_trim:
@@ -195,6 +202,17 @@ def to_patch(documents: Sequence[Document]) -> str:
     return go_yaml.dump_all(documents, sort_keys=True)
 
 
+def own_patch(
+    cluster: ClusterFacts, node: NodeFacts, user_patches: Sequence[str], *, is_worker: bool
+) -> str:
+    """Return Oxide's patch for a node, which applies before `user_patches`."""
+    if cluster.get("encrypts_by_default") and has_disk_keys(user_patches):
+        # Talos would add the patch's keys to Oxide's, which would still unlock the disk.
+        cluster = {**cluster, "disk_encryption": False}
+    documents = worker_documents if is_worker else control_plane_documents
+    return to_patch(documents(cluster, node))
+
+
 def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts) -> NodeProfile:
     """
     Return a copy of `profile` with Oxide's own config patch inserted before the user's patches.
@@ -202,10 +220,11 @@ def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts)
     `profile` holds the patches of one pool or of the control planes. Oxide's patch is built for
     `node`, which serves as an example of all these nodes.
     """
-    documents = worker_documents if profile.is_worker else control_plane_documents
     # Use a dummy Talos version, so that upgrades do not change the profile. It only sets the tag of
     # the installer image.
-    text = to_patch(documents({**cluster, "talos_version": "v1.0.0"}, node))
+    cluster = {**cluster, "talos_version": "v1.0.0"}
+    texts = [patch.text for patch in profile.patches]
+    text = own_patch(cluster, node, texts, is_worker=profile.is_worker)
     return replace(profile, patches=(Patch(text=text), *profile.patches))
 
 
@@ -279,11 +298,7 @@ def _documents(
 
 def _optional_documents(cluster: ClusterFacts) -> Iterator[Document]:
     if cluster.get("disk_encryption"):
-        encryption = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
-        yield _document("VolumeConfig", name="STATE", encryption=encryption)
-        # Talos trims an encrypted volume only if it passes discards to the disk.
-        discards = {"allowDiscards": True} if cluster.get("filesystem_trim") else {}
-        yield _document("VolumeConfig", name="EPHEMERAL", encryption={**encryption, **discards})
+        yield from encryption_documents(allows_discards=bool(cluster.get("filesystem_trim")))
     if cluster.get("workload_isolation"):
         yield _document("SecurityProfileConfig", workloadIsolation=True)
     if cluster.get("filesystem_trim"):

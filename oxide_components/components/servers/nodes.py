@@ -20,9 +20,7 @@ from oxide_components.components.machine_config.documents import (
     ClusterFacts,
     NodeFacts,
     cluster_endpoint,
-    control_plane_documents,
-    to_patch,
-    worker_documents,
+    own_patch,
 )
 from oxide_components.components.machine_config.given_patches import GivenPatches, patch_texts
 from oxide_components.engine.component import apply_all, computed
@@ -56,7 +54,6 @@ def _generated(
     node: NodeFacts,
     patches: Sequence[GivenPatches],
 ) -> pulumi.Output[str]:
-    documents = worker_documents if machine_type == "worker" else control_plane_documents
     # Pass on only the fields that Oxide's own config documents need, so that the secrets are not
     # copied.
     facts = {key: value for key, value in cluster.items() if key in ClusterFacts.__annotations__}
@@ -65,11 +62,10 @@ def _generated(
     def all_patches(of_all: Sequence[str], of_pool: Sequence[Any], *known: Any) -> list[str]:
         of_cluster: Any = dict(zip(facts, known, strict=False))
         of_node = dict(zip(node_facts, known[len(facts) :], strict=True))
-        return [
-            to_patch(documents(of_cluster, load(NodeFacts, of_node))),
-            *of_all,
-            *patch_texts(of_pool),
-        ]
+        of_user = [*of_all, *patch_texts(of_pool)]
+        is_worker = machine_type == "worker"
+        own = own_patch(of_cluster, load(NodeFacts, of_node), of_user, is_worker=is_worker)
+        return [own, *of_user]
 
     cluster_patches = cluster.get("config_patches", [])
     return provider_functions.generate_config(

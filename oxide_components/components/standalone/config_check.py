@@ -41,6 +41,7 @@ def check_config_first(
             ],
             control_subnet=known["control_subnet_cidr"],
             worker_subnet=known["worker_subnet_cidr"],
+            has_csi=bool(known.get("has_csi")),
         )
         return packed_profiles([with_own_patch(profile, known, load(NodeFacts, of_node))])
 

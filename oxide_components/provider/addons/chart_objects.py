@@ -112,7 +112,7 @@ def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) 
             removals.append(_uninstall_command(live["metadata"], release))
         elif wanted.immutable not in ("", _immutable_fields_of(live)):
             yield (
-                f"oxide:{setting}.values.storageClasses: changes the reclaimPolicy or parameters "
+                f"oxide:{setting}: changes the reclaimPolicy or parameters "
                 f"of the StorageClass {wanted.placeholder or wanted.name}, which Kubernetes cannot "
                 f"update. Revert the change, or run `kubectl delete {wanted}`, and then "
                 "`pulumi up` without --refresh. "

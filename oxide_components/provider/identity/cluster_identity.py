@@ -32,6 +32,7 @@ from oxide_components.provider.hetzner.temporary_access import TemporaryFirewall
 from oxide_components.provider.machine_config.config_validation import (
     config_refusals,
     need_refusals,
+    with_default_encryption,
     with_validation_state,
 )
 from oxide_components.provider.run_data.handovers import Handovers
@@ -44,6 +45,7 @@ from oxide_components.settings.checks.upgrade_steps import (
 from .admin_address import closed_firewall_warning, detect_admin_cidrs
 from .desired_versions import skew_refusals, too_old_refusal, version_warnings
 from .props import IdentityProps
+from .recorded_defaults import recorded_defaults
 from .refusals import (
     address_conflicts,
     change_refusal,
@@ -125,7 +127,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     """
 
     def with_defaults(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
-        """Fill in each unset version from the state, or with the default for a new cluster."""
+        """Fill in what is not set from the state, or with the default for a new cluster."""
         recorded = olds.versions if olds else ("", "", "")
         at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION
         talos, cilium, kubernetes = (
@@ -141,8 +143,9 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             kubernetes_version=kubernetes,
             contract=(olds and olds.contract) or contract_of(talos),
             first_generation=olds.first_generation if olds else news.generation,
+            safe_defaults=recorded_defaults(olds, news),
         )
-        return with_validation_state(olds, filled)
+        return with_validation_state(olds, with_default_encryption(filled))
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
         if olds and olds.uid:
@@ -181,7 +184,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
         # `read` gets `allows_current` from the stored outputs, which only an update changes.
         is_toggled = olds.allows_current != news.allows_current
-        return olds.versions != news.versions or lacks_address or is_toggled or not olds.uid
+        is_incomplete = not olds.uid or olds.safe_defaults is None
+        return olds.versions != news.versions or lacks_address or is_toggled or is_incomplete
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         return replace(news, admin_cidrs=olds.admin_cidrs, uid=olds.uid)
@@ -247,13 +251,15 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     The value of the setting `credentials.generation` when the cluster was created. None if it was
     1.
     """
+    safe_defaults: pulumi.Output[list[str]]
+    """The settings that are on if they are not set, such as `talos.diskEncryption`."""
     uid: pulumi.Output[str]
     """Random ID of the cluster. All of the cluster's resources at Hetzner have it as a label."""
 
     def __init__(
         self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        internal = ("pools_so_far", "history", "unmet_needs", "is_restore")
+        internal = ("pools_so_far", "history", "unmet_needs", "is_restore", "choices")
         public = {key: value for key, value in args.items() if key not in internal}
         with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
         super().__init__(name, load(IdentityProps, args), opts)

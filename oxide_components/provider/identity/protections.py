@@ -117,6 +117,14 @@ def _encrypts_by_default(values: Any) -> bool:
     return any(is_encrypted(entry) and entry.get("defaultStorageClass") for entry in classes)
 
 
+def _deleting_class(old: Any, new: Any) -> str | None:
+    def with_policy(values: Any, policy: str) -> set[str]:
+        classes = mappings_in((values or {}).get("storageClasses"))
+        return {str(entry.get("name")) for entry in classes if entry.get("reclaimPolicy") == policy}
+
+    return "Delete" if with_policy(old, "Retain") & with_policy(new, "Delete") else None
+
+
 def _unencrypted_uploads(old: Any, new: Any) -> str | None:
     is_lost = old and new and old.get("age_public_key") and not new.get("age_public_key")
     return "no value" if is_lost else None
@@ -181,7 +189,7 @@ PROTECTIONS: Final = (
         _PATCHES,
         _config_result(*ENCRYPTS.values()),
         "turns off the encryption of the system disks of new and replaced nodes",
-        is_on=lambda settings: settings.talos.disk_encryption,
+        is_on=lambda settings: settings.talos.disk_encryption is not False,
     ),
     Protection(
         "talos.workloadIsolation",
@@ -218,6 +226,13 @@ PROTECTIONS: Final = (
         "turns off the default encryption of new PVCs",
         f"set it to {ENCRYPTED_VOLUMES}, or, if addons.csi.values has your own storageClasses, "
         "give an encrypted one `defaultStorageClass: true`",
+    ),
+    Protection(
+        "addons.csi.reclaimPolicy",
+        _HELM_VALUES,
+        _deleting_class,
+        "turns off the retention of new volumes, which are then deleted together with their PVCs",
+        _RESTORE,
     ),
     Protection(
         "deletionProtection",

@@ -10,7 +10,7 @@ and changed profiles are validated.
 import json
 import re
 from bisect import bisect_left
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, replace
@@ -46,6 +46,7 @@ from oxide_components.engine.properties import Secret, is_known, load, record
 from oxide_components.errors import WARNING, Level, Problem, listed
 from oxide_components.redaction import SECRET_TEXT, on_one_line, without_values
 from oxide_components.settings.checks.combined_patches import documents_of
+from oxide_components.settings.checks.disk_encryption import encryption_documents, has_disk_keys
 from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
@@ -56,6 +57,7 @@ from oxide_components.settings.policy import (
     is_new_need,
     judge,
 )
+from oxide_components.settings.safe_defaults import ENCRYPTED_DISKS
 
 from .secret_drift import as_secrets_file
 from .throwaway_secrets import throwaway_secrets
@@ -80,6 +82,10 @@ class ValidatedProps(HistoryProps):
     talos_version: str = ""
     contract: str = ""
     is_restore: bool | None = None
+    choices: Mapping[str, bool] | None = None
+    """See `settings.safe_defaults`. None if `node_profiles` already reflect the defaults."""
+    safe_defaults: Sequence[str] | None = None
+    """The settings whose safe default applies to this cluster. None in a state before 0.15."""
     unmet_needs: Secret = ""
     """As JSON, the `Problem.blocks` of each warning, by its text."""
     awaits_talosctl: bool | None = None
@@ -98,8 +104,9 @@ def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
     """
 
     def fields(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        # Earlier releases did not write this field, and a changed text is validated again.
-        return dict(pair for pair in pairs if pair != ("has_secret_values", False))
+        # Earlier releases did not write these fields, and a changed text is validated again.
+        unset = ("has_secret_values", False), ("has_csi", False)
+        return dict(pair for pair in pairs if pair not in unset)
 
     return pack(json.dumps([asdict(profile, dict_factory=fields) for profile in profiles]))
 
@@ -119,6 +126,23 @@ def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
     if _is_due(olds, news) and client_problem(news.talos_version):
         return replace(news, awaits_talosctl=True)
     return news
+
+
+def with_default_encryption(news: _P) -> _P:
+    """Add the encryption of the system disk to the profiles, if the cluster has it by default."""
+    is_unset = news.choices is not None and ENCRYPTED_DISKS not in news.choices
+    is_default = ENCRYPTED_DISKS in (news.safe_defaults or ())
+    if not (is_unset and is_default and news.node_profiles and is_known(news.node_profiles)):
+        return news
+    encryption = Patch(text=go_yaml.dump_all(encryption_documents()))
+
+    def encrypted(profile: NodeProfile) -> NodeProfile:
+        # A profile without any patch only records its pool.
+        if not profile.patches or has_disk_keys(patch.text for patch in profile.patches):
+            return profile
+        return replace(profile, patches=[encryption, *profile.patches])
+
+    return replace(news, node_profiles=packed_profiles(list(map(encrypted, _profiles(news)))))
 
 
 def need_refusals(olds: ValidatedProps | None, news: ValidatedProps) -> list[str]:

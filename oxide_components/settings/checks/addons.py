@@ -19,6 +19,7 @@ from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
 from oxide_components.redaction import show
 from oxide_components.settings.helm_switches import POD_ROUTES
+from oxide_components.settings.policy import unless_recorded
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import check
@@ -47,7 +48,7 @@ def addon_problems(settings: Settings) -> Iterator[Problem]:
             yield from _source_problems(f"addons.{addon.key}", chart)
             yield from _value_problems(f"addons.{addon.key}.values", chart, settings)
     yield from _old_controller_warning(settings)
-    yield from _old_csi_driver_warning(settings)
+    yield from _old_csi_driver_problem(settings)
 
 
 @check
@@ -60,12 +61,12 @@ def _old_controller_warning(settings: Settings) -> Iterator[Problem]:
 
 
 @check
-def _old_csi_driver_warning(settings: Settings) -> Iterator[Problem]:
+def _old_csi_driver_problem(settings: Settings) -> Iterator[Problem]:
     chart = settings.addons.csi
     if chart and _runs_older_image(chart, OLDEST_HCLOUD_CSI, "node.image.hcloudCSIDriver.tag"):
         reason = "can format a volume that has data, if its device appears late on a node"
         fix = f"remove the key, or use {OLDEST_HCLOUD_CSI} or newer ({_CSI_PROBLEMS})"
-        yield Problem("addons.csi.version", chart.version, reason, fix, level=WARNING)
+        yield unless_recorded(Problem("addons.csi.version", chart.version, reason, fix))
 
 
 def _runs_older_image(chart: Chart, oldest: str, tag_path: str) -> bool:

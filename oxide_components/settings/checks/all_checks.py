@@ -1,13 +1,14 @@
 """Runs all validation checks on a stack's settings. Each check is a generator of problems."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
-from oxide_components.errors import Problem
+from oxide_components.errors import WARNING, Problem
 from oxide_components.settings import pool_layout
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.etcd_snapshots import snapshot_source
+from oxide_components.settings.safe_defaults import with_encryption
 from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import BackupSettings, Settings, TalosSettings
 from oxide_components.settings.schema.wait_conditions import condition_problems
@@ -24,6 +25,7 @@ from . import (
     worker_pools,
 )
 from .catalogue_checks import catalogue_problems
+from .cilium_encryption import cilium_encryption_problems
 from .fallback_types import fallback_problems
 from .hetzner_labels import hetzner_label_problems
 from .profile_checks import node_problems
@@ -63,6 +65,7 @@ def problems(
         exposure.metadata_problems,
         addons.addon_problems,
         helm_values.cilium_agent_problems,
+        cilium_encryption_problems,
         addons.storage_class_problems,
         addons.node_address_problems,
         addons.cloud_controller_problems,
@@ -91,6 +94,20 @@ def problems(
         yield from check(function)(settings)
     if catalogue:
         yield from catalogue_problems(settings, catalogue)
+
+
+def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list[Problem]:
+    """Return the further warnings for settings that leave the encryption to a cluster's record."""
+
+    def warnings(checked: Settings) -> list[Problem]:
+        checks = helm_values.cilium_agent_problems, cilium_encryption_problems, node_problems
+        found = (problem for function in checks for problem in check(function)(checked))
+        return [problem for problem in found if problem.level == WARNING]
+
+    further = warnings(with_encryption(settings, safe_defaults))
+    # Most clusters have no warning, and so need no second pass.
+    reported = warnings(settings) if further else []
+    return [problem for problem in further if problem not in reported]
 
 
 def parity_problems(path: str, count: int) -> Iterator[Problem]:

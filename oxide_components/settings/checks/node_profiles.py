@@ -72,6 +72,7 @@ class NodeProfile:
     tunnel_port: int = 0
     """UDP port of Cilium's tunnel; 0 if there is none, or if it is unknown."""
     has_wireguard: bool = False
+    has_csi: bool = False
 
     @property
     def is_worker(self) -> bool:
@@ -123,6 +124,7 @@ def node_profiles(settings: "Settings") -> list[NodeProfile]:
             rules=known(lambda: valid_rules(settings.firewall.rules, role), ()) if public else (),
             tunnel_port=tunnel_port,
             has_wireguard=settings.cilium.encryption == "wireguard",
+            has_csi=settings.addons.given("csi") is not None,
         )
 
     own = named_patches("talos.patches.controlPlanes", lists.control_planes)

@@ -11,8 +11,9 @@ from oxide_components.common.facts.naming import (
     ETCD_BACKUP_ROLE,
 )
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, parse_talos
-from oxide_components.errors import Problem
+from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.settings.cilium_values import merge
+from oxide_components.settings.policy import unless_recorded
 from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import Agent
@@ -23,7 +24,7 @@ from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 from .patch_features import feature_warnings, kubespan_warnings
 from .patch_protections import protection_warnings
-from .risky_patches import patch_warnings
+from .risky_patches import MATCHES_PVC, patch_warnings
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings
@@ -81,7 +82,7 @@ def profile_problems(
     talos = version.series if version else None
     yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
     whole = [*documents_of(own), *config]
-    yield from patch_warnings(whole, version, is_worker=profile.is_worker)
+    yield from patch_warnings(whole, version, is_worker=profile.is_worker, has_csi=profile.has_csi)
     yield from protection_warnings(whole, is_worker=profile.is_worker)
     yield from feature_warnings(whole, [*documents_of(control_plane), *config])
     yield from placeholder_warnings(config)
@@ -123,7 +124,10 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
         patches.insert(len(settings.talos.patches.all), Patch(text=_BACKUP_ACCESS))
         profiles[0] = replace(profiles[0], patches=patches)
     for profile in profiles:
-        yield from profile_problems(profile, settings.talos_version, own, profiles[0].patches)
+        for problem in profile_problems(profile, settings.talos_version, own, profiles[0].patches):
+            # The selector can be older than the CSI driver, which the recorded patches do not show.
+            formats_pvc = (problem.reason, problem.level) == (MATCHES_PVC, ONLY_NEW)
+            yield unless_recorded(problem) if formats_pvc else problem
     if known(lambda: _routes_with_bpf(settings), False):
         for profile in profiles:
             yield from kubespan_warnings(documents_of(profile.patches, is_worker=profile.is_worker))

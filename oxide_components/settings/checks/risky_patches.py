@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS, ADMISSION
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
-from oxide_components.errors import WARNING, Problem
+from oxide_components.errors import ONLY_NEW, WARNING, Problem
 from oxide_components.settings.policy import only_warns
 
 from .combined_patches import (
@@ -28,20 +28,24 @@ _SELECTORS: Final = {
 """The kinds that write to a disk which matches a selector, even one that is attached later."""
 
 _NEGATION: Final = re.compile(r"![\s(]*system_disk|system_disk\s*(==\s*false|!=\s*true)")
+_ANY_OTHER_DISK: Final = re.compile(rf"{_NEGATION.pattern}|/dev/sd[b-z]")
 _SYSTEM_DISK: Final = re.compile(r"""system_disk|==\s*['"]/dev/sda['"]""")
 _NAMED_DISK: Final = re.compile(rf"{HETZNER_VOLUME}[0-9]|partition_label|disk\.(serial|wwid)\s*==")
+
+MATCHES_PVC: Final = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
 
 _ISOLATION_FIXED: Final = Version(1, 14, 2)
 """The first release after the fix of siderolabs/talos#14374. The source of 1.14.1 lacks the fix."""
 
 
 def patch_warnings(
-    config: Sequence[Document], talos: Version | None, *, is_worker: bool
+    config: Sequence[Document], talos: Version | None, *, is_worker: bool, has_csi: bool
 ) -> Iterator[Problem]:
     """Yield the warnings for the documents of all patches of a node, in order."""
     objects = by_object(config)
+    ephemeral = objects.get(("VolumeConfig", "EPHEMERAL"), [])
     for documents in objects.values():
-        yield from _volume_warnings(documents, objects.get(("VolumeConfig", "EPHEMERAL"), []))
+        yield from _volume_warnings(documents, ephemeral, has_csi=has_csi)
     yield from _isolation_warning(objects.get(("SecurityProfileConfig", ""), []), talos)
     if not is_worker:
         main = [document for document in config if document.kind is None]
@@ -51,7 +55,7 @@ def patch_warnings(
 
 @only_warns
 def _volume_warnings(
-    volume: Sequence[Document], ephemeral: Sequence[Document]
+    volume: Sequence[Document], ephemeral: Sequence[Document], *, has_csi: bool
 ) -> Iterator[Problem]:
     kind = str(volume[0].kind)
     if kind not in _SELECTORS:
@@ -62,9 +66,11 @@ def _volume_warnings(
     path = f"{kind}.{_SELECTORS[kind]}"
     alternatives = _NEGATION.sub("", str(selector)).split("||")
     if not all(_SYSTEM_DISK.search(term) or _NAMED_DISK.search(term) for term in alternatives):
-        reason = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
         fix = f"select each disk by its id: '{HETZNER_VOLUME}ID' in disk.symlinks"
-        yield document.problem(path, selector, reason, fix, level=WARNING)
+        is_certain = has_csi and _ANY_OTHER_DISK.search(str(selector))
+        yield document.problem(
+            path, selector, MATCHES_PVC, fix, ONLY_NEW if is_certain else WARNING
+        )
     if kind not in ADDED_VOLUME_KINDS:
         return
     if all(map(_SYSTEM_DISK.search, alternatives)) and _fills_system_disk(ephemeral):

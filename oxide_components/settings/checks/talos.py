@@ -1,26 +1,25 @@
 """Validates the `talos` settings: the image, the extensions and the combined patches."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any, Final
 
 from oxide_components.common.facts import hetzner_limits
 from oxide_components.common.facts.addressing import KUBELET_MAX_PODS
-from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.common.facts.firewall_rules import is_private
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
 from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
-from oxide_components.common.formats.newer_documents import is_deletion, newer_parts
-from oxide_components.common.formats.paths import value_at
+from oxide_components.common.formats.newer_documents import newer_parts
 from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import WARNING, Problem
 from oxide_components.redaction import show
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, Placeholder, known
 from oxide_components.settings.schema.settings import Settings
 
-from .machine_config_patches import documents, max_pods, user_patch_problems
+from .disk_encryption import has_disk_keys
+from .machine_config_patches import max_pods, user_patch_problems
 
 _CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
 _WORKER: Final = 6 * 1024, 4 * 1024
@@ -127,17 +126,10 @@ def encryption_problems(settings: Settings) -> Iterator[Problem]:
     key = "talos.diskEncryption"
     for path, texts in _patches(settings).items():
         for index, text in enumerate(texts):
-            if any(map(_encrypts_system_disk, documents(text))):
+            if has_disk_keys([text]):
                 reason = f"conflicts with {path}[{index}], which also encrypts the system disk"
                 fix = f"remove the encryption from that patch, or disable {key}"
                 yield Problem(key, "true", reason, fix, correction=(key, "false"))
-
-
-def _encrypts_system_disk(document: Mapping[str, Any]) -> bool:
-    if document.get("kind") == "VolumeConfig" and document.get("name") in SYSTEM_VOLUMES:
-        return bool(value_at(document, "encryption.keys"))
-    old_form = value_at(document, "machine.systemDiskEncryption")
-    return bool(old_form) and not is_deletion(old_form)
 
 
 def needs_newer_talos(settings: Settings) -> bool:

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import show
+from oxide_components.settings.policy import unless_recorded
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 from .reader import Reader
@@ -23,6 +24,17 @@ _COMMON_KEYS: Final = frozenset(
 
 _WEAK_SIGNS: Final = frozenset({"apiHostname", "location"})
 """Settings that a user's other resources at Hetzner may well have too."""
+
+
+_PROTECTIONS: Final = frozenset(
+    {
+        "cilium.encryption",
+        "talos.diskEncryption",
+        "talos.signedKubeletCertificates",
+        "talos.workloadIsolation",
+    }
+)
+"""Protections whose paths, with a colon in place of the dot, no other program is likely to read."""
 
 
 class Misplaced(NamedTuple):
@@ -92,10 +104,14 @@ class _Search:
         if not (group and values.keys() <= {member.key for member in group.members}):
             return
         reason = f"is ignored, because {prefix} is a setting and not a config namespace"
-        fix = f"unless your program reads it, move it under {self.project}:{prefix} in {self.file.name}"
+        move = f"move it under {self.project}:{prefix} in {self.file.name}"
+        fix = f"unless your program reads it, {move}"
         for key, value in values.items():
             problem = Problem(key, "a value", reason, fix, level=WARNING, namespace=prefix)
-            yield Misplaced(replace(problem, evidence=str(value)), {})
+            problem = replace(problem, evidence=str(value))
+            if f"{prefix}.{key}" in _PROTECTIONS:
+                problem = unless_recorded(replace(problem, fix=move))
+            yield Misplaced(problem, {})
 
     def outside(self) -> Iterator[Misplaced]:
         reason = f"is ignored, because it is outside the config section of {self.file.name}"

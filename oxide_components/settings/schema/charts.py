@@ -49,10 +49,10 @@ class CiliumModes(SettingsGroup):
     How pod traffic is routed between nodes: `tunnel` (VXLAN) or `native` (routes in the Hetzner
     network). Cannot be changed later.
     """
-    encryption: Encryption = "none"
+    encryption: Encryption | None = None
     """
-    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. A change restarts
-    Cilium.
+    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`,
+    but an unencrypted cluster from Oxide 0.14 or older stays unencrypted. A change restarts Cilium.
     """
     hubble: Hubble = "metrics"
     """
@@ -134,6 +134,12 @@ class CsiAddon(Chart):
     """
     default_storage_class: StorageClass = VOLUMES
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
+    reclaim_policy: Literal["Retain", "Delete"] | None = None
+    """
+    Whether the storage classes keep a volume when its PVC is deleted (`Retain`), or delete it with
+    its data (`Delete`). Default: `Retain`, but a class that the cluster already has keeps its
+    policy (docs/storage.md).
+    """
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -208,11 +208,11 @@ class TalosSettings(SettingsGroup):
     ID of the Talos Image Factory schematic for the nodes' images. Default: the ID of a schematic
     that contains `talos.extensions`. A change drains the nodes.
     """
-    disk_encryption: bool = False
+    disk_encryption: bool | None = None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID. To encrypt an existing node, replace it with `oxide replace` (docs/talos.md). For new
-    nodes only.
+    UUID (docs/talos.md). Default: true, except for nodes whose patches have their own keys, and an
+    unencrypted cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
     """
     workload_isolation: bool = False
     """

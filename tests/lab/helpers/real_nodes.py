@@ -12,6 +12,7 @@ import pytest
 
 from lab import paths
 from lab.instance import Lab, running
+from lab.kernel import has_wireguard
 from lab.tools.real_nodes import missing
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack, make_stack
@@ -83,6 +84,8 @@ def cgroups(state: Path) -> list[Path]:
 def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
     """A cluster that is up: one control plane and one worker unless the settings say otherwise."""
     numbers = {"controlPlanes": "1", "workers": "1"}
+    if not has_wireguard():
+        settings = {"cilium.encryption": "none", **settings}
     stack = make_stack(
         lab, project, "real", cilium__chart="./.lab/real/chart", **numbers | settings
     )

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import subprocess
 import sys
 from pathlib import Path
 
@@ -54,18 +53,11 @@ http.server.HTTPServer(("", int(sys.argv[1])), Registry).serve_forever()
 """A registry without images, which asks for credentials and logs them."""
 
 
-def _has_wireguard() -> bool:
-    command = ["unshare", "--net", "ip", "link", "add", "probe", "type", "wireguard"]
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
-
-
 @pytest.fixture(scope="module")
 def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker. The nodes use this machine's kernel for WireGuard."""
     settings = dict(SECURE_SETTINGS)
     settings["talos.signedKubeletCertificates"] = "true"
-    if not _has_wireguard():
-        del settings["cilium.encryption"]
     template = yaml.safe_load((paths.ROOT / "template" / "Pulumi.yaml").read_text())
     for addon in template["config"]:
         settings[f"{addon}.chart"] = ADDON_SETTINGS[addon.removeprefix("addons.")]["chart"]
