@@ -166,7 +166,7 @@ def test_the_default_firewalls_open_only_the_documented_ports(
 
 
 def test_the_security_page_lists_the_hardening_settings_of_oxide_new() -> None:
-    rows = re.findall(r"^\|.*¹.*\|(.*)\|$", SECURITY, re.MULTILINE)
+    rows = re.findall(r"^\|.*`oxide new`.*\|(.*)\|$", SECURITY, re.MULTILINE)
     written = SECURE_SETTINGS
 
     assert set(re.findall(r"`(.+?)`", "".join(rows))) == written.keys() - {"talos.filesystemTrim"}

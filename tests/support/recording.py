@@ -45,8 +45,9 @@ IDENTITY = {
     "talos_version": "v1.13.9",
     "kubernetes_version": "1.35.4",
     "cilium_version": "1.19.6",
+    "safe_defaults": [],
 }
-"""The values that the plugin fills in."""
+"""The values that the plugin fills in, for a cluster that is not encrypted by default."""
 
 
 class Recorder(testing.Recorder):

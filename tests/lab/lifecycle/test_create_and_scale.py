@@ -117,6 +117,14 @@ def test_cilium_is_a_deployed_release_that_goes_through_kubeprism(stack: Stack) 
     assert values["kubeProxyReplacement"] is True
 
 
+def test_pod_traffic_and_system_disks_are_encrypted_by_default(stack: Stack) -> None:
+    cilium = stack.kubectl("-n", "kube-system", "get", "configmap", "cilium-config", "-o", "yaml")
+
+    assert 'enable-wireguard: "true"' in cilium
+    for node in stack.nodes():
+        assert stack.oxide("config", node).stdout.count("provider: luks2") == 2
+
+
 def test_a_network_policy_denies_pods_the_metadata_address(stack: Stack) -> None:
     (policy,) = json.loads(stack.kubectl("get", "ciliumclusterwidenetworkpolicies", "-o", "json"))[
         "items"

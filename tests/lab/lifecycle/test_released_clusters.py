@@ -14,6 +14,8 @@ import pytest
 
 from lab.instance import Lab
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
+from tests.lab.helpers.addons import deploy_web, enable_addons, objects
+from tests.lab.helpers.documented_restore import SNAPSHOT, take_snapshot
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.released_state import (
@@ -28,6 +30,8 @@ from tests.lab.helpers.stacks import Stack
 from tests.lab.helpers.upgrade_results import running_versions
 from tests.support.released import LAST, VERSIONS
 from tests.support.soak import SOAK, only_in_soak
+
+BEFORE_SAFE_DEFAULTS = "0.14.0"
 
 
 @pytest.mark.parametrize("version", VERSIONS if SOAK else [VERSIONS[0], LAST])
@@ -48,6 +52,53 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     assert stack.reported_releases() == []
     stack.destroy()
     assert stack.cloud_objects() == {}
+
+
+def _policies(stack: Stack) -> set[str]:
+    return {entry["reclaimPolicy"] for entry in objects(stack, "storageclasses")}
+
+
+def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new_stack(
+    new_stack: Callable[..., Stack],
+) -> None:
+    old = new_stack("plain", controlPlanes=1, workers=1)
+    use_release(old.project, BEFORE_SAFE_DEFAULTS)
+    enable_addons(old, "cloudController", "csi")
+    old.up()
+    deploy_web(old, balancer=False)
+
+    use_checkout(old.project)
+    with untouched_nodes(old):
+        assert [kind for _, kind in old.planned() if kind.startswith("kubernetes:")] == []
+        assert "warning" not in old.up().text
+    assert _policies(old) == {"Delete"}
+    assert "wireguard" not in old.helm("-n", "kube-system", "get", "values", "cilium")
+    old.ok("preview", "--refresh", "--expect-no-changes")
+
+    take_snapshot(old)
+    new = new_stack("restored", controlPlanes=1, workers=1, deleteVolumes=True)
+    enable_addons(new, "cloudController", "csi")
+    (new.project / "secrets.yaml").write_text(old.oxide("secrets").stdout)
+    snapshot = str(old.project / SNAPSHOT)
+    new.set_all({"backup.secretsFile": "./secrets.yaml", "backup.restoreFrom": snapshot})
+    for server in old.cloud.servers.get_all(label_selector="cluster=plain"):
+        server.power_off().wait_until_finished()
+    new.up()
+    new.unset("backup")
+    new.ok("up", "--refresh", "--yes")
+    assert _policies(new) == {"Delete"}
+
+    new.set("addons.csi.reclaimPolicy", "Retain")
+    refusal = new.run("preview")
+    for command in set(re.findall(r"`kubectl (delete storageclass/\S+)`", refusal.text)):
+        new.kubectl(*command.split())
+    new.up()
+    assert _policies(new) == {"Retain"}
+
+    new.destroy()
+    old.set("deleteVolumes", True)
+    old.ok("up", "--yes", "--skip-preview", "--target=**::*-cloud-cleanup")
+    old.destroy()
 
 
 @only_in_soak

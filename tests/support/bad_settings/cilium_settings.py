@@ -75,6 +75,13 @@ ROWS = [
         "set cilium.gatewayApi",
     ),
     Bad(
+        {"addons.csi.reclaimPolicy": "Recycle"},
+        "addons.csi.reclaimPolicy",
+        "Recycle",
+        "is not a supported value",
+        "Retain or Delete",
+    ),
+    Bad(
         {"cilium.encryption": "wireguard", "cilium.values": {"encryption": {"type": "ipsec"}}},
         "cilium.values.encryption.type",
         "ipsec",

@@ -25,7 +25,7 @@ def test_the_schema_is_valid_and_has_descriptions_defaults_and_choices():
     encryption = SCHEMA["definitions"]["CiliumSettings"]["properties"]["encryption"]
 
     assert encryption["description"].startswith("Encryption of pod traffic")
-    assert encryption["default"] == "none"
+    assert SCHEMA["definitions"]["CiliumSettings"]["properties"]["hubble"]["default"] == "metrics"
     assert encryption["anyOf"][0]["enum"] == ["none", "wireguard", "ipsec"]
     assert SCHEMA["definitions"]["podCidr"]["default"] == "10.0.16.0/20"
     assert "default" not in SCHEMA["definitions"]["talosVersion"]

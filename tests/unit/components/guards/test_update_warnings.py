@@ -125,6 +125,7 @@ CHANGES = {
     "talos.signedKubeletCertificates": ({"talos.signedKubeletCertificates": True}, {}),
     "cilium.encryption": ({"cilium.encryption": "ipsec"}, {}),
     "addons.csi.encryptedStorageClass": (_ENCRYPTED, {"addons.csi": True}),
+    "addons.csi.reclaimPolicy": ({"addons.csi": True}, {"addons.csi.reclaimPolicy": "Delete"}),
     "addons.csi.defaultStorageClass": (
         {**_ENCRYPTED, "addons.csi.defaultStorageClass": "hcloud-volumes-encrypted"},
         _ENCRYPTED,
@@ -331,7 +332,7 @@ def test_the_first_preview_lists_the_permanent_choices(
         "  location: hel1, in the network zone eu-central",
         "  size: room for 32 nodes (podCidr 10.0.16.0/20)",
         "  public IP addresses: all nodes (network.publicNodes)",
-        "  talos.diskEncryption: off (a change requires replacing every node)",
+        "  talos.diskEncryption: on (a change requires replacing every node)",
     ]
 
 

@@ -98,12 +98,18 @@ def test_a_users_encrypted_class_conflicts_with_the_setting(cluster):
     assert "delete storageclass/hcloud-volumes-encrypted`" in error
 
 
-def test_an_immutable_field_of_a_storage_class_cannot_change(cluster):
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"reclaim_policy": "Delete"},
+        {"values": {"storageClasses": [{"name": "hcloud-volumes", "reclaimPolicy": "Delete"}]}},
+    ],
+)
+def test_an_immutable_field_of_a_storage_class_cannot_change(cluster, change):
     metadata = {"name": "hcloud-volumes", **owned_by("hcloud-csi")}
-    cluster.add(CLASSES, {"metadata": metadata, "reclaimPolicy": "Delete"})
-    retained = {"name": "hcloud-volumes", "defaultStorageClass": True, "reclaimPolicy": "Retain"}
+    cluster.add(CLASSES, {"metadata": metadata, "reclaimPolicy": "Retain"})
     olds = inputs(addons={"csi": True})
-    news = inputs(addons={"csi": {"values": {"storageClasses": [retained]}}})
+    news = inputs(addons={"csi": change})
 
     (error,) = errors(olds, news)
 

@@ -1,9 +1,11 @@
-"""A pinned add-on that crashes or can lose data causes a warning."""
+"""A pinned add-on that crashes causes a warning, and one that can lose data is rejected."""
 
 import json
+from contextlib import nullcontext
 
 import pytest
 
+from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
 
 
@@ -28,7 +30,7 @@ def _node_image(tag):
 
 
 @pytest.mark.parametrize(
-    ("chart", "warns"),
+    ("chart", "is_rejected"),
     [
         ({"version": "2.21.1"}, True),
         ({"version": "v2.19.0"}, True),
@@ -39,7 +41,8 @@ def _node_image(tag):
         ({"version": "2.19.0", "chart": "./lab/charts/hcloud-csi"}, False),
     ],
 )
-def test_only_a_csi_driver_that_formats_a_late_device_causes_a_warning(chart, warns):
-    config = ClusterConfig.parse({"addons": json.dumps({"csi": chart})})
+def test_only_a_csi_driver_that_formats_a_late_device_is_rejected(chart, is_rejected):
+    expected = pytest.raises(ConfigError, match="can format") if is_rejected else nullcontext()
 
-    assert ("addons.csi.version" in str(config.warnings)) == warns
+    with expected:
+        assert ClusterConfig.parse({"addons": json.dumps({"csi": chart})}).warnings == ()
