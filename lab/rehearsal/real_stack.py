@@ -4,7 +4,7 @@ Reads a user's stack from its backend and directory, without changing it or decr
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -17,6 +17,7 @@ from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
 from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 
 Settings = dict[str, Any]
 
@@ -38,6 +39,7 @@ class RealStack:
     versions: Settings
     nodes: set[str]
     unknown: list[str]
+    safe_defaults: Collection[str] = SAFE_DEFAULTS
 
 
 def read(pulumi: PulumiCli) -> RealStack:
@@ -94,7 +96,8 @@ def read(pulumi: PulumiCli) -> RealStack:
     versions = {"talosVersion": talos, "kubernetesVersion": kubernetes[0]["version"]}
     cluster = clusters[0]["cluster_name"]
     names = {node["node_name"] for node in nodes}
-    return RealStack(name, cluster, recorded, wanted, versions, names, list(unknown))
+    safe_defaults = clusters[0].get("safe_defaults") or ()
+    return RealStack(name, cluster, recorded, wanted, versions, names, list(unknown), safe_defaults)
 
 
 def _without_secrets(value: Any) -> Any:

@@ -142,6 +142,7 @@ def _plan(lab: Lab, real: RealStack, settings: Settings) -> Plan:
     file = Path(f"Pulumi.{real.name}.yaml")
     document = yaml.safe_load(file.read_text())
     lab_settings = stand_ins.adapt_to_lab(settings, real.unknown, has_real_nodes=lab.has_real_nodes)
+    stand_ins.keep_unencrypted(lab_settings, real.safe_defaults)
     document["config"] = {f"oxide:{key}": value for key, value in lab_settings.items()}
     file.write_text(yaml.safe_dump(document))
     return plan_of(next_run(PulumiCli(real.name)))

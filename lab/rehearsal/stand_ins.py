@@ -1,7 +1,7 @@
 """Replaces the external dependencies of a user's cluster with the lab's stand-ins."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from copy import deepcopy
 from pathlib import Path
 from typing import Any
@@ -12,6 +12,8 @@ from lab import paths
 from lab.errors import LabError
 from lab.kernel import has_wireguard
 from lab.rehearsal.real_stack import RealStack, Settings
+from oxide_components.common.formats.paths import value_at
+from oxide_components.settings.safe_defaults import ENCRYPTED_DISKS, ENCRYPTED_TRAFFIC
 
 Object = dict[str, Any]
 
@@ -76,6 +78,15 @@ def adapt_to_lab(
     drain = str(adapted["rollout"].get("drainTimeout"))
     adapted["rollout"]["drainTimeout"] = min(int(drain) if drain.isdigit() else 60, 60)
     return {**adapted, "adminCidrs": ["127.0.0.0/8"]}
+
+
+def keep_unencrypted(adapted: Settings, safe_defaults: Collection[str]) -> None:
+    """Turns off the defaults that the copy would get as a new cluster, and the real one lacks."""
+    has_own_switch = value_at(adapted, "cilium.values.encryption.enabled") is not None
+    if ENCRYPTED_TRAFFIC not in safe_defaults and not has_own_switch:
+        adapted["cilium"].setdefault("encryption", "none")
+    if ENCRYPTED_DISKS not in safe_defaults:
+        adapted["talos"].setdefault("diskEncryption", False)
 
 
 def place_kubernetes(directory: Path, real: RealStack) -> None:

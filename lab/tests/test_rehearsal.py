@@ -184,3 +184,15 @@ def test_manifests_for_real_nodes_lose_cluster_specific_fields(
         "type": "NodePort",
         "ports": [{"port": 80}],
     }
+
+
+def test_the_copy_of_an_unencrypted_cluster_is_encrypted_only_by_its_settings() -> None:
+    settings = stand_ins.adapt_to_lab({"cilium": {"encryption": "ipsec"}}, [])
+    of_new_cluster = stand_ins.adapt_to_lab({}, [])
+
+    stand_ins.keep_unencrypted(settings, ())
+    stand_ins.keep_unencrypted(of_new_cluster, ("cilium.encryption", "talos.diskEncryption"))
+
+    assert settings["cilium"]["encryption"] == "ipsec"
+    assert settings["talos"] == {"diskEncryption": False}
+    assert of_new_cluster == stand_ins.adapt_to_lab({}, [])
