@@ -26,6 +26,7 @@ from .assembly.steps import declare_cluster
 from .cilium_release import CiliumRelease
 from .control_plane import ControlPlane
 from .firewall import Firewall
+from .guards.provider_guard import ProviderGuard
 from .guards.update_warnings import with_update_warnings
 from .network import Network
 from .talos_secrets import TalosSecrets
@@ -91,11 +92,15 @@ class Cluster(pulumi.ComponentResource):
         )
         labels = labelled(lambda: cluster.identity.uid, lambda: hetzner_labels(config))
         own_opts = with_update_warnings(pulumi.ResourceOptions.merge(own_opts, labels))
+        # A component's children get only the stack transformations that precede the component.
+        provider_guard = ProviderGuard()
+        provider_guard.watch()
         super().__init__(naming.TYPE_CLUSTER, name, {}, own_opts)
         warn_of_ignored_options(self, opts)
 
         scope = Scope(self, f"{name}-")
         cluster = _assembly(config, account, scope, opts.depends_on if opts else None)
+        cluster.control_plane.provider_guard = provider_guard
         cilium = partial(CiliumRelease.of_cluster, scope.name("cilium"), scope.options())
         declare_cluster(cluster, cilium)
 

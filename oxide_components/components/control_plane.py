@@ -46,7 +46,7 @@ from .arguments.spec_types import ControlPlaneSettings
 from .arguments.typed_arguments import ApiDict, TalosDict
 from .base.part import Part
 from .firewall import Firewall
-from .guards.provider_guard import ProviderGuard
+from .guards.provider_guard import GuardedCluster, ProviderGuard
 from .image import Image
 from .machine_config.cluster_args import ClusterArgs
 from .machine_config.documents import NodeFacts, api_certificate_patch
@@ -175,11 +175,9 @@ class ControlPlane(Part):
         self._is_protected = protect
         self._after = list(after)
         self.pools: list[Part] = []
+        # The program can declare a Kubernetes provider before the cluster is complete.
+        self.provider_guard.watch()
         if is_composed(f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs):
-            if args.get("credentials"):
-                # The program can declare a Kubernetes provider with this cluster's kubeconfig
-                # before the settings are parsed.
-                self.provider_guard.watch()
             is_protected = args.get("deletion_protection") is not False
             opts = with_own_provider(name, opts, protected=is_protected, form="composed")
             super().__init__(name, opts, args)
@@ -427,7 +425,9 @@ class ControlPlane(Part):
         )
         self.gate = access.gate
         self.has_checked_address = access.has_checked_address
-        self.kubeconfig = access.kubeconfig
+        name = args["cluster"]["name"]
+        cluster = GuardedCluster(name=name, kubeconfig=access.kubeconfig, gate=access.gate)
+        self.kubeconfig = self.provider_guard.guard(self, cluster)
         self.provider_kubeconfig = access.provider_kubeconfig
         self.endpoint = access.endpoint
 

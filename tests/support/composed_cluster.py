@@ -19,7 +19,9 @@ def declare_control_plane(name: str = "c", **specs: Any) -> oxide.ControlPlane:
         "cluster_name": name,
         "count": 1,
     }
-    return oxide.ControlPlane(f"{name}-cp", parts | specs.get("plane", {}))
+    return oxide.ControlPlane(
+        f"{name}-cp", parts | specs.get("plane", {}), specs.get("plane_options")
+    )
 
 
 def compose(name: str = "c", **specs: Any) -> oxide.ControlPlane:

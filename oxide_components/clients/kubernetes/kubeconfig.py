@@ -95,6 +95,25 @@ def is_for_cluster(kubeconfig: str, cluster_name: str) -> bool:
     return bool(go_yaml.load(kubeconfig)["users"][0].get("name") == f"admin@{cluster_name}")
 
 
+def has_same_target(first: str, second: str) -> bool:
+    """Return whether two kubeconfigs from `external_kubeconfig` have one default address and CA."""
+    try:
+        one, other = credentials(first), credentials(second)
+    except OxideError:
+        return False
+    is_same_server = one.servers[0] == other.servers[0]
+    return is_same_server and one.certificate_authority == other.certificate_authority
+
+
+def trusts_ca_of(kubeconfig: str, other: str) -> bool:
+    """Return whether any kubeconfig embeds the CA of `other`, which `external_kubeconfig` wrote."""
+    try:
+        authority = credentials(other).certificate_authority
+    except OxideError:
+        return False
+    return base64.b64encode(authority).decode() in kubeconfig
+
+
 def with_server(kubeconfig: str, url: str) -> str:
     """Point the current context of a kubeconfig from `external_kubeconfig` to `url`, if given."""
     if not url:

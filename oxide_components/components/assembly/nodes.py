@@ -109,7 +109,6 @@ def declare_rotation_pass(
     if not cluster.rotation:
         return []
     plane = cluster.control_plane
-    plane.provider_guard.enforce(plane.gate)
     names = [node["name"] for node in cluster.nodes]
     other_pools = ends_of_pools(cluster.config.cluster_name)
     return [cluster.rotation.finish(plane.rollout, names, after, other_pools)]

@@ -1,67 +1,151 @@
-"""Rejects Kubernetes providers that would mistake a cluster with rotated CAs for a new cluster."""
+"""
+Keeps Pulumi from replacing the objects of a program's own Kubernetes provider.
+
+The provider takes a kubeconfig with a new address or CA for another cluster, unless its
+`clusterIdentifier` is the same before and after the update. Adding or removing the identifier
+replaces nothing only if the kubeconfig stays. Changing it always replaces.
+"""
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any
 
 import pulumi
 from pulumi.runtime import get_root_resource
 
+from oxide_components.clients.kubernetes.kubeconfig import (
+    has_same_target,
+    is_for_cluster,
+    trusts_ca_of,
+)
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
-from oxide_components.common.facts.rotation import PAGE
+from oxide_components.common.mocked import is_offline
+from oxide_components.engine.component import secret_after
+from oxide_components.engine.recorded_state import State, recorded_state
+from oxide_components.errors import listed
+
+_IDENTIFIER = "clusterIdentifier"
+
+
+@dataclass(frozen=True, kw_only=True)
+class GuardedCluster:
+    name: str
+    kubeconfig: pulumi.Output[str]
+    gate: pulumi.Resource
+    """The `ApiGate`, on which every kubeconfig of the cluster depends."""
+
+    async def owns(self, kubeconfig: str) -> bool:
+        own = await self.kubeconfig.future()
+        return is_for_cluster(kubeconfig, self.name) or trusts_ca_of(kubeconfig, own or "")
+
+
+@dataclass(frozen=True)
+class _ProviderInputs:
+    kubeconfig: pulumi.Output[str]
+    identifier: pulumi.Input[str] | None
 
 
 class ProviderGuard:
-    """
-    Rejects Kubernetes providers that use a cluster's kubeconfig but have no `cluster_identifier`.
-
-    After a CA rotation, Pulumi would replace all resources of such a provider. The check works only
-    in Python programs.
-    """
+    """Gives the Kubernetes providers of a cluster an identifier, by default the cluster's name."""
 
     def __init__(self) -> None:
-        self._gate: pulumi.Resource | None = None
+        self._cluster: GuardedCluster | None = None
         self._is_watching = False
 
     def watch(self) -> None:
-        """
-        Start to inspect the Kubernetes providers that the program declares from now on. No provider
-        is rejected unless `enforce` is called too.
-        """
-        if not self._is_watching and get_root_resource() is not None:
-            pulumi.runtime.register_stack_transformation(self._guarded)
+        """Inspect the Kubernetes providers that a Python program declares from now on."""
+        if get_root_resource() is not None:
+            pulumi.runtime.register_stack_transformation(self._transformed)
             self._is_watching = True
 
-    def enforce(self, gate: pulumi.Resource) -> None:
-        """
-        Reject the cluster's Kubernetes providers that have no `cluster_identifier`.
+    def guard(self, plane: pulumi.Resource, cluster: GuardedCluster) -> pulumi.Output[str]:
+        """Guard the cluster's providers, and return the kubeconfig to give to the program."""
+        self._cluster = cluster
+        return pulumi.Output.secret(self._kubeconfig(plane, cluster))
 
-        `gate` is the resource that waits until the cluster's Kubernetes API is ready. A provider
-        belongs to the cluster if its kubeconfig depends on `gate`.
+    async def _kubeconfig(self, plane: pulumi.Resource, cluster: GuardedCluster) -> Any:
         """
-        self._gate = gate
-        self.watch()
+        Keep the previous kubeconfig while a provider that `watch` cannot see relies on it.
 
-    def _guarded(
+        Such a provider is in another language, or in a component that contains the cluster.
+        """
+        urn = str(await plane.urn.future())
+        is_top_level = urn.split("::")[2].startswith(("oxide:index:", "pulumi:pulumi:Stack"))
+        if self._is_watching and is_top_level:
+            return cluster.kubeconfig
+        state = await _state()
+        previous = _outputs(state, urn).get("kubeconfig", "")
+        providers = _unidentified_providers(state, previous)
+        wanted = await cluster.kubeconfig.future()
+        if not providers or has_same_target(previous, wanted or ""):
+            return cluster.kubeconfig
+        if wanted:
+            pulumi.log.warn(
+                f"the kubeconfig of {cluster.name} keeps its previous address and credentials, "
+                "because Pulumi would replace all objects of the Kubernetes provider "
+                f"{listed(providers)}. Set its cluster identifier to {cluster.name}, and run "
+                "`pulumi up` twice"
+            )
+        return secret_after([cluster.gate], previous)
+
+    def _transformed(
         self, args: pulumi.ResourceTransformationArgs
     ) -> pulumi.ResourceTransformationResult | None:
-        if args.type_ != KUBERNETES_PROVIDER:
+        if args.type_ != KUBERNETES_PROVIDER or _IDENTIFIER in (args.opts.ignore_changes or ()):
             return None
         props: Any = args.props if isinstance(args.props, Mapping) else vars(args.props)
-        kubeconfig = props.get("kubeconfig")
-        if isinstance(kubeconfig, pulumi.Output) and props.get("cluster_identifier") is None:
-            checked: pulumi.Output[None] = pulumi.Output.from_input(
-                self._check(args.name, kubeconfig)
-            )
-            props["kubeconfig"] = checked.apply(lambda _: kubeconfig)
+        if not isinstance(props.get("kubeconfig"), pulumi.Output):
+            return None
+        given = _ProviderInputs(props["kubeconfig"], props.get("cluster_identifier"))
+        safe: pulumi.Output[_ProviderInputs] = pulumi.Output.from_input(self._inputs(args, given))
+        props["kubeconfig"] = safe.apply(lambda inputs: inputs.kubeconfig)
+        props["cluster_identifier"] = safe.apply(lambda inputs: inputs.identifier)
         return pulumi.ResourceTransformationResult(args.props, args.opts)
 
-    async def _check(self, name: str, kubeconfig: pulumi.Output[str]) -> None:
-        sources = await kubeconfig.resources()
-        if self._gate in sources:
-            raise pulumi.RunError(
-                f"the Kubernetes provider {name} has no cluster_identifier, so a rotation of "
-                "the CAs would replace all of its resources. Set cluster_identifier to a fixed "
-                "string, such as the cluster's name. If the provider is already in the state, "
-                "deploy that change with `pulumi up` before you set "
-                f"credentials.generation ({PAGE})"
+    async def _inputs(
+        self, args: pulumi.ResourceTransformationArgs, given: _ProviderInputs
+    ) -> _ProviderInputs:
+        """Return the inputs with which this update does not replace the provider."""
+        sources = await given.kubeconfig.resources()
+        wanted = await given.kubeconfig.future()
+        cluster = self._cluster
+        if not cluster or cluster.gate not in sources:
+            return given
+        if wanted and not await cluster.owns(wanted):
+            return given
+        chosen = pulumi.Output.from_input(given.identifier)
+        identifier = chosen.apply(lambda text: text or cluster.name)
+        urn = await pulumi.create_urn(args.name, args.type_, args.opts.parent).future()
+        recorded = _outputs(await _state(), str(urn))
+        previous = recorded.get("kubeconfig", "")
+        has_identifier = recorded.get(_IDENTIFIER) == await identifier.future()
+        if has_identifier or not await cluster.owns(previous):
+            return _ProviderInputs(given.kubeconfig, identifier)
+        if _IDENTIFIER in recorded or wanted not in (None, previous):
+            pulumi.log.warn(
+                f"the Kubernetes provider {args.name} gets its new settings in two updates, so "
+                "that Pulumi does not replace its objects. Run `pulumi up` once more after this one"
             )
+        # This update removes a different identifier, and the next adds the new one.
+        next_identifier = None if _IDENTIFIER in recorded else identifier
+        return _ProviderInputs(secret_after([*sources], previous), next_identifier)
+
+
+async def _state() -> State:
+    return {} if is_offline() else await recorded_state()
+
+
+def _outputs(state: State, urn: str) -> Mapping[str, Any]:
+    outputs: Mapping[str, Any] = state[urn]["outputs"] if urn in state else {}
+    return outputs
+
+
+def _unidentified_providers(state: State, kubeconfig: str) -> list[str]:
+    """Return the names of the providers that use this kubeconfig without an identifier."""
+    return [
+        urn.rpartition("::")[2]
+        for urn, resource in state.items()
+        if resource["type"] == KUBERNETES_PROVIDER
+        and _IDENTIFIER not in resource["outputs"]
+        and has_same_target(resource["outputs"].get("kubeconfig", ""), kubeconfig)
+    ]

@@ -32,6 +32,13 @@ health checks and an etcd election on a busy machine.
 
 POLL_INTERVAL = 0.5
 
+OWN_OBJECT = """
+import pulumi_kubernetes as kubernetes
+own = kubernetes.Provider("own", kubeconfig=cluster.kubeconfig)
+inside = pulumi.ResourceOptions(provider=own, deleted_with=cluster)
+kubernetes.core.v1.Namespace("shop", metadata={"name": "shop"}, opts=inside)
+"""
+
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
@@ -171,6 +178,10 @@ def test_a_load_balancer_that_was_changed_at_hetzner_is_repaired_as_advised(stac
 
 def test_a_running_cluster_can_lose_and_regain_its_load_balancer(stack: Stack) -> None:
     before = node_events.last_order(stack.lab)
+    with (stack.project / "__main__.py").open("a") as program:
+        program.write(OWN_OBJECT)
+    stack.up()
+    uid = stack.kubectl("get", "namespace", "shop", "-o=jsonpath={.metadata.uid}")
     stack.set("api.loadBalancer", "none")
     stack.up()
     assert "load balancers" not in stack.cloud_objects()
@@ -180,7 +191,8 @@ def test_a_running_cluster_can_lose_and_regain_its_load_balancer(stack: Stack) -
     stack.up()
     assert balancer_targets(stack) == NAMES
     assert len(_api(stack, "admin@edge-api").items("/api/v1/nodes")) == 4
-    # A new API endpoint does not restart anything.
+    # A new API endpoint does not restart or replace anything.
+    assert stack.kubectl("get", "namespace", "shop", "-o=jsonpath={.metadata.uid}") == uid
     assert node_events.spans(node_events.of_stack(stack, after=before), "reboot") == []
 
 

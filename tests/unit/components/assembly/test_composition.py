@@ -2,14 +2,13 @@
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from itertools import permutations
 from typing import Any
 
 import pulumi
 import pulumi_hcloud as hcloud
-import pulumi_kubernetes as kubernetes
 import pytest
 from pulumi.runtime.stack import massage
 
@@ -362,45 +361,6 @@ def _named_pool(name: str) -> None:
 def _refusals(*deletions: recording.Registration) -> list[str]:
     olds, news = (load(DeletionProps, deletion.inputs) for deletion in deletions)
     return list(DeletionLifeCycle().check(olds, news))
-
-
-@pytest.mark.parametrize(
-    "kubeconfig_of",
-    [
-        lambda plane: plane.kubeconfig,
-        lambda plane: plane.provider_kubeconfig,
-        lambda plane: pulumi.Output.secret(plane.kubeconfig),
-    ],
-    ids=["kubeconfig", "provider_kubeconfig", "derived"],
-)
-@pytest.mark.parametrize("is_early", [False, True], ids=["after Cilium", "before Cilium"])
-def test_a_provider_that_new_cas_would_replace_is_rejected(
-    kubeconfig_of: Callable[[oxide.ControlPlane], pulumi.Output[str]], is_early: bool
-) -> None:
-    def program() -> None:
-        plane = declare_control_plane(plane={"credentials": {"generation": 2}})
-        steps = [
-            lambda: oxide.CiliumRelease("cilium", {"control_plane": plane}),
-            lambda: kubernetes.Provider("apps", kubeconfig=kubeconfig_of(plane)),
-        ]
-        for step in reversed(steps) if is_early else steps:
-            step()
-
-    (line,), _ = program_failure(program)
-
-    assert "apps has no cluster_identifier" in line
-
-
-def test_a_provider_of_a_different_cluster_needs_no_identifier() -> None:
-    def program() -> None:
-        compose("a", plane={"credentials": {"generation": 2}})
-        other = compose("b", plane={"credentials": {"generation": 1}})
-        kubernetes.Provider("apps", kubeconfig=other.kubeconfig)
-
-    provider = record(program).named("apps")
-
-    assert provider.secret_inputs == {"kubeconfig"}
-    assert "b-cp-api" in provider.dependencies
 
 
 def test_outputs_and_dependencies_work_before_the_cluster_is_complete() -> None:

@@ -1,23 +1,13 @@
 """The resources that `credentials.generation` adds to a cluster, with Pulumi's mocks."""
 
-from typing import Any
-
-import pulumi
-import pulumi_kubernetes as kubernetes
-import pytest
-
 from oxide_components import Cluster
 from tests.support.recording import Recorder, record
 
 AUTHORITIES = "oxide:index:Authorities"
 
 
-def _cluster(generation: int, **provider: Any) -> Recorder:
-    def build() -> None:
-        cluster = Cluster("demo", {"credentials": {"generation": generation}})
-        kubernetes.Provider("own", kubeconfig=cluster.kubeconfig, **provider)
-
-    return record(build)
+def _cluster(generation: int) -> Recorder:
+    return record(lambda: Cluster("demo", {"credentials": {"generation": generation}}))
 
 
 def test_credentials_generation_1_adds_no_rotation_resources() -> None:
@@ -27,15 +17,10 @@ def test_credentials_generation_1_adds_no_rotation_resources() -> None:
 
 
 def test_a_rejected_destroy_keeps_all_keys_in_the_state() -> None:
-    recorded = _cluster(2, cluster_identifier="demo")
+    recorded = _cluster(2)
     (keys,) = recorded.of_type(AUTHORITIES)
 
     assert keys.protect
     assert "demo-secrets" in keys.dependencies
     assert keys.name in recorded.named("demo-rotation-pass").dependencies
     assert "demo-rotation-pass" in recorded.named("demo-destroy-guard").dependencies
-
-
-def test_a_provider_that_new_cas_would_replace_is_rejected() -> None:
-    with pytest.raises(pulumi.RunError, match="own has no cluster_identifier"):
-        _cluster(2)
