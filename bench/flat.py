@@ -303,7 +303,6 @@ pulumi.export(
         cluster_name=cluster,
         client_configuration=secrets.client_configuration,
         endpoints=public,
-        nodes=addresses,
         parent=secrets,
     ),
 )

@@ -297,7 +297,6 @@ class ControlPlane(Part):
             cluster_name=args["cluster"]["name"],
             client_configuration=args["client_configuration"],
             endpoints=[endpoint.public_address for endpoint in self.endpoints],
-            nodes=addresses,
             parent=self,
         )
 

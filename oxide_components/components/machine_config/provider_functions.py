@@ -24,7 +24,6 @@ from oxide_components.engine.component import (
     without_skipped,
 )
 from oxide_components.engine.dependencies import without_dependencies
-from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded_for
 from oxide_components.errors import OxideError
 from oxide_components.provider.rotation.keyring import rotation_patches, without_rotation
@@ -102,14 +101,13 @@ def talosconfig(
     cluster_name: str,
     client_configuration: pulumi.Input[ClientConfiguration],
     endpoints: Sequence[pulumi.Input[str]],
-    nodes: Sequence[pulumi.Input[str]],
     parent: pulumi.Resource,
 ) -> pulumi.Output[str]:
     """
     Return a talosconfig as a secret Pulumi output.
 
-    `endpoints` are the public IP addresses to which talosctl connects. `nodes` are the private IP
-    addresses of the nodes that talosctl targets by default.
+    `endpoints` are the public IP addresses to which talosctl connects. It has no default nodes, so
+    that a command such as `talosctl reset` fails without `-n`.
     """
     result = client.get_configuration_output(
         cluster_name=cluster_name,
@@ -117,7 +115,6 @@ def talosconfig(
         # Drop the dependencies: an invoke's result is unknown if an argument depends on a skipped
         # resource.
         endpoints=without_dependencies(without_skipped(endpoints)),
-        nodes=[cast_input(node) for node in nodes],
         opts=pulumi.InvokeOutputOptions(parent=parent),
     )
     return pulumi.Output.secret(result.talos_config)

@@ -95,9 +95,10 @@ def working_api(
         api = KubernetesApi(fresh_kubeconfig(talosctl, control_planes, cluster_name, 30))
         api.items("/api/v1/nodes?limit=1")
     except (ApiUnavailableError, TalosError) as error:
+        command = f"talosctl -n {','.join(node.private_address for node in control_planes)}"
         raise UntouchedError(
             f"{', '.join(names)} cannot be removed, because the Kubernetes API does not answer: "
-            f"{error}. Nothing was touched. Check the control planes (`talosctl service`, "
-            f"`talosctl etcd status`), then run `pulumi up` again. {NEVER_UP}"
+            f"{error}. Nothing was touched. Check the control planes (`{command} service`, "
+            f"`{command} etcd status`), then run `pulumi up` again. {NEVER_UP}"
         ) from None
     return api

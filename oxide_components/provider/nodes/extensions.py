@@ -69,7 +69,8 @@ def refuse_loss(node: NodeView, wanted: WantedNode, machine: TalosNode) -> None:
         raise OxideError(
             f"talos.schematicId is not set, but {node.name} had extensions or kernel arguments "
             f"before its unfinished change. To get them back, set it to the schematic that starts "
-            f"with {tag}: `talosctl get extensions` shows it on an unchanged node. {_REMOVAL}"
+            f"with {tag}: `talosctl -n NODE get extensions` shows it on an unchanged node. "
+            f"{_REMOVAL}"
         )
     if reason := loss_reason(node.name, running):
         raise OxideError(reason)

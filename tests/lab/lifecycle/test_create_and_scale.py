@@ -257,8 +257,13 @@ def test_five_workers_add_exactly_three_servers_and_their_nodes(stack: Stack) ->
     assert steps == [(f"prod-worker-{i}", "created") for i in (3, 4, 5)]
 
 
+def test_talosctl_reaches_no_node_unless_one_is_named(stack: Stack) -> None:
+    with pytest.raises(AssertionError, match="nodes are not set"):
+        stack.talosctl("service")
+
+
 def test_a_log_is_read_through_talos_as_documented(stack: Stack) -> None:
-    listed = stack.talosctl("containers", "-k")
+    listed = stack.talosctl("-n", "10.0.0.11", "containers", "-k")
     (node, container), *_ = re.findall(r"^(\S+) .*└─ (\S+:kube-apiserver\S*)", listed, re.MULTILINE)
 
     assert "apiserver" in stack.talosctl("-n", node, "logs", "-k", container)
