@@ -9,8 +9,8 @@ _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|g
 
 RUN = re.compile(
     r'eval "\$\(bin/oxide access|bin/oxide (--version|access|config|diagnose|plan|status)|export HCLOUD_TOKEN='
-    r"|talosctl (-n \S+ )?(containers|dmesg|get|list|logs|read|reboot|service|version)\b"
-    r"|talosctl (-n \S+ )?etcd (alarm|defrag|members|snapshot|status)\b"
+    r"|talosctl -n \S+ (containers|dmesg|get|list|logs|read|reboot|service|version)\b"
+    r"|talosctl -n \S+ etcd (alarm|defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
     r"|kubectl (-n \S+ )?(create|patch|delete (configmap|pv|serviceaccount))\b"
     r"|kubectl --kubeconfig \S+ config |\(umask 077 && (kubectl config view|talosctl -n \S+ read) "
@@ -50,7 +50,7 @@ NOT_RUN = {
     r"talosctl (bootstrap|etcd snapshot$|rotate-ca|upgrade|validate$)|kubectl top|pulumi (config set( --secret)?|up --plan)$": "only the name of a command",
     r"helm upgrade --install cert-manager|kubectl (apply|delete) -f app\.yaml|kubectl (get gateway|describe challenges)|pulumi config set --path cilium\.gatewayApi true": "test_addons.py::test_the_first_app_tutorial_works_as_printed",
     r"kubectl .* debug |kubectl edit |talosctl .* dashboard": "it is interactive",
-    r"talosctl -n NODE logs -k ID": "test_create_and_scale.py::test_a_log_is_read_through_talos_as_documented",
+    r"talosctl -n NODE (containers|logs) ": "test_create_and_scale.py::test_a_log_is_read_through_talos_as_documented",
     r"kubectl (.* )?logs\b": "kwok's pods have no logs",
     r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
     r"kubectl -n NAMESPACE delete pv/": "the cluster has no PVC",

@@ -125,8 +125,8 @@ def _corruption(survey: Survey, answers: Sequence[_Answer]) -> Iterator[Finding]
     kinds = " and ".join(sorted({alarm.kind for alarm in alarms}))
     problem = f"etcd rejects requests (alarm {kinds})"
     step = (
-        "look at `talosctl etcd alarm list`. If most members are affected, restore a snapshot: "
-        "docs/restore.md, 'The control planes run, etcd is lost'"
+        f"look at `talosctl -n {answers[0][0].address} etcd alarm list`. If most members are "
+        "affected, restore a snapshot: docs/restore.md, 'The control planes run, etcd is lost'"
     )
     quorum = Quorum(members=len(survey.cluster.control_planes), voting=len(intact))
     if len(corrupt) == len(ids) and quorum.holds:
