@@ -59,7 +59,8 @@ class Options:
             "kubernetesVersion": f"{major}.{int(minor) - 1}.{patch}",
             **self.settings,
         }
-        for addon in yaml.safe_load((ROOT / "template" / "Pulumi.yaml").read_text())["config"]:
+        template = yaml.safe_load((ROOT / "template" / "Pulumi.yaml").read_text())
+        for addon in (key for key in template["config"] if key.startswith("addons.")):
             # Any setting of an add-on enables it.
             if not any(key.startswith(addon) for key in settings):
                 settings[addon] = "true"
