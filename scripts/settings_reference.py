@@ -27,6 +27,9 @@ ROOT = Path(__file__).parents[1]
 PROJECT = ROOT / "Pulumi.yaml"
 DOCUMENT = ROOT / "docs" / "configuration.md"
 
+_NO_DEFAULT_PROVIDER = {"pulumi:disable-default-providers": {"value": ["kubernetes"]}}
+"""An object without a provider would go to the cluster of the shell's kubeconfig."""
+
 _ROW = re.compile(r"^\| (?:<a .*></a>)?`([\w\[\].]+)` \| .*\|$", re.MULTILINE)
 
 _LATER = re.compile(
@@ -45,8 +48,9 @@ def project_with_settings(text: str) -> str:
         for path, setting, meaning in declared_settings(Settings)
         if path == setting.key
     }
+    config = {**_NO_DEFAULT_PROVIDER, **declared}
     head = text.partition("\nconfig:\n")[0]
-    return f"{head}\n{yaml.safe_dump({'config': declared}, sort_keys=False, width=1000)}"
+    return f"{head}\n{yaml.safe_dump({'config': config}, sort_keys=False, width=1000)}"
 
 
 def document_with_settings(text: str) -> str:

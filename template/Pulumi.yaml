@@ -10,6 +10,9 @@ plugins:
     - name: oxide
       path: bin
 config:
+  # An object without a provider would go to the cluster of the shell's kubeconfig.
+  pulumi:disable-default-providers:
+    value: [kubernetes]
   # Load balancers and volumes, unless a stack says otherwise: `pulumi config set --path addons.csi false`
   addons.cloudController: true
   addons.csi: true

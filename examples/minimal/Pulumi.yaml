@@ -8,5 +8,8 @@ plugins:
     - name: oxide
       path: bin
 config:
+  # An object without a provider would go to the cluster of the shell's kubeconfig.
+  pulumi:disable-default-providers:
+    value: [kubernetes]
   controlPlanes: 1
   workers: 1

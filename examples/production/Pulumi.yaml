@@ -7,3 +7,7 @@ plugins:
   providers:
     - name: oxide
       path: bin
+config:
+  # An object without a provider would go to the cluster of the shell's kubeconfig.
+  pulumi:disable-default-providers:
+    value: [kubernetes]

@@ -8,6 +8,9 @@ plugins:
     - name: oxide
       path: bin
 config:
+  # An object without a provider would go to the cluster of the shell's kubeconfig.
+  pulumi:disable-default-providers:
+    value: [kubernetes]
   # Cilium implements the Gateway, and the cloud controller creates its load balancer.
   cilium.gatewayApi: true
   addons.cloudController: true

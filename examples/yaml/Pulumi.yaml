@@ -4,6 +4,9 @@ runtime: yaml
 packages:
   oxide: ../../plugin
 config:
+  # An object without a provider would go to the cluster of the shell's kubeconfig.
+  pulumi:disable-default-providers:
+    value: [kubernetes]
   workers: { type: integer, default: 2 }
   podCidr: { type: string, default: 10.0.16.0/20 }
   deletionProtection: { type: boolean, default: true }

@@ -84,7 +84,7 @@ def read(pulumi: PulumiCli) -> RealStack:
                 values[setting] = (
                     _without_secrets(file_config.get(key)) if entry["secret"] else value
                 )
-            if owner != "hcloud" and (entry["secret"] or owner != project["name"]):
+            if owner not in ("hcloud", "pulumi") and (entry["secret"] or owner != project["name"]):
                 unknown[f"secrets in {key}" if entry["secret"] else key] = None
         return values
 

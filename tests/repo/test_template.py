@@ -50,13 +50,23 @@ def test_the_template_defaults_to_an_ha_cluster_with_ccm_and_csi() -> None:
     answers = {
         key: question["default"] for key, question in questions.items() if "default" in question
     }
-    config = ClusterConfig.parse(raw({**project["config"], **answers}))
+    settings = {key: value for key, value in project["config"].items() if ":" not in key}
+    config = ClusterConfig.parse(raw({**settings, **answers}))
 
     assert questions.keys() - answers.keys() == {"hcloud:token"}
     assert (config.control_planes, config.workers) == (3, 2)
     assert config.addons.cloud_controller
     assert config.addons.csi
     assert config.warnings == ()
+
+
+@pytest.mark.parametrize(
+    "folder", [ROOT, TEMPLATE, *sorted(ROOT.glob("examples/*/"))], ids=lambda folder: folder.name
+)
+def test_an_object_without_a_provider_cannot_reach_the_shells_cluster(folder: Path) -> None:
+    config = yaml.safe_load((folder / "Pulumi.yaml").read_text())["config"]
+
+    assert config["pulumi:disable-default-providers"] == {"value": ["kubernetes"]}
 
 
 @pytest.mark.parametrize("folder", [ROOT, TEMPLATE], ids=["checkout", "template"])

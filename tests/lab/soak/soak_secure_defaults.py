@@ -59,7 +59,7 @@ def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     settings = dict(SECURE_SETTINGS)
     settings["talos.signedKubeletCertificates"] = "true"
     template = yaml.safe_load((paths.ROOT / "template" / "Pulumi.yaml").read_text())
-    for addon in template["config"]:
+    for addon in (key for key in template["config"] if key.startswith("addons.")):
         settings[f"{addon}.chart"] = ADDON_SETTINGS[addon.removeprefix("addons.")]["chart"]
     stack = make_real_stack(real_lab, tmp_path_factory.mktemp("project-real"), **settings)
     stack.apply(*APPLICATION)

@@ -63,6 +63,7 @@ def test_defaults_of_the_project_file_are_the_defaults_of_the_program() -> None:
         if isinstance(declaration["default"], (str, int))
         else json.dumps(declaration["default"])
         for key, declaration in declared.items()
+        if ":" not in key
     }
     assert ClusterConfig.parse(defaults) == ClusterConfig.parse({})
 
