@@ -251,4 +251,4 @@ def _refuse_volumes(request: Request, losses: Mapping[str, Loss]) -> None:
 
 
 def _local_text(name: str, loss: Loss) -> str:
-    return f"The data of PVC {listed(sorted(loss.volumes or ()))} is on the local disk of {name}"
+    return f"The data of {listed(sorted(loss.volumes or ()))} is on the local disk of {name}"

@@ -108,6 +108,8 @@ class NodeGroup:
     """
     hetzner_labels: pulumi.Input[Mapping[str, str]]
     """The custom labels of new servers."""
+    has_user_volume: pulumi.Input[bool] = False
+    """Whether the machine config has a user volume, in which pods can keep data."""
     fallback_types: Sequence[str] = ()
     """
     The server types to try if the pool's own type is unavailable. Each gets its own autoscaler node
@@ -287,6 +289,16 @@ def _limit_flags(config: ClusterConfig, groups: Sequence[NodeGroup]) -> list[str
     return [f"{NODE_LIMIT}{limit}"] if fixed_nodes + autoscaled_nodes > limit else []
 
 
+def _local_storage_flag(groups: Sequence[NodeGroup]) -> pulumi.Output[str]:
+    """
+    Keep the nodes whose pods have a `hostPath`, if a pool has a user volume.
+
+    The flag also keeps those with an `emptyDir`, in all pools, so it is off otherwise.
+    """
+    flags = pulumi.Output.all(*(group.has_user_volume for group in groups))
+    return flags.apply(lambda found: f"--skip-nodes-with-local-storage={str(any(found)).lower()}")
+
+
 def _pod(
     config: ClusterConfig,
     groups: Sequence[NodeGroup],
@@ -300,10 +312,9 @@ def _pod(
             "/cluster-autoscaler",
             "--cloud-provider=hetzner",
             "--enforce-node-group-min-size=true",
-            # Allow scaling down nodes that run CoreDNS or use an emptyDir. Oxide's drain evicts
-            # those pods too.
+            # Allow scaling down nodes that run CoreDNS. Oxide's drain evicts those pods too.
             "--skip-nodes-with-system-pods=false",
-            "--skip-nodes-with-local-storage=false",
+            _local_storage_flag(groups),
             # Without this, a node that is still waiting for Cilium would be treated as full.
             f"--startup-taint={NETWORK_NOT_READY}",
             *(["--expander=priority,least-waste"] if _has_fallbacks(groups) else []),

@@ -145,6 +145,9 @@ def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> No
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data, cluster.scope.parent)),
         expected=machine_config.apply(expected),
+        has_user_volume=pulumi.Output.unsecret(
+            machine_config.apply(lambda text: "UserVolumeConfig" in text)
+        ),
         # The hash need not be secret: the machine config contains long random keys, so it cannot be
         # guessed from the hash.
         config=pulumi.Output.unsecret(

@@ -87,7 +87,7 @@ def erasure_refusal(cluster: ClusterView, node: NodeView) -> Refusal | None:
             reason = node.kubernetes_error or _NO_API
             return Refusal(f"the list of local volumes of {node.name}", reason)
         if volumes := sorted(node.local_volumes - node.agreed_volumes):
-            return Refusal("", f"{node.name} now has a local volume for PVC {listed(volumes)}")
+            return Refusal("", f"{node.name} now has a local volume for {listed(volumes)}")
     if node.goal == Goal.REMOVE:
         return _removal_refusal(cluster, node) if node.is_control_plane else None
     if cluster.control_planes == [node]:

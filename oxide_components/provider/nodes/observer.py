@@ -20,6 +20,7 @@ from .decision import needed_actions
 from .health import Health
 from .inputs import ChangeInputs, NodeInputs
 from .journal import Do
+from .local_data import config_reader
 from .rescheduling import Change, placement
 from .servers import Servers
 from .staying import staying_nodes
@@ -234,8 +235,10 @@ class Observer:
             node = node.with_server(server) if server else node
         try:
             if gate.erases(node, do) and node.agreed_volumes is not None:
-                erased = placement(self._api, [node.name]).erased
-                node = replace(node, local_volumes={"/".join(claim) for claim in erased})
+                recorded = node.recorded.config if node.recorded else None
+                config_of = config_reader(self._talosctl, self._cluster.control_planes, recorded)
+                pod_placement = placement(self._api, [node.name], Change(config_of=config_of))
+                node = replace(node, local_volumes=set(pod_placement.local_data))
             if do == Do.CORDON and not node.is_down:
                 change = Change(staying=staying_nodes(self._cluster))
                 view = self._with_unlisted_workers(view, change.staying)

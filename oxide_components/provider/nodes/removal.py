@@ -29,6 +29,7 @@ from .actions.cluster_node import ClusterNode
 from .connection import NEVER_UP, answering, working_api
 from .inputs import DrainInputs, inputs_of
 from .journal import Do
+from .local_data import config_reader
 from .loop import Loop
 from .observer import Turn
 from .rescheduling import Change, refuse_left_behind
@@ -82,7 +83,9 @@ def remove_nodes(
             control_planes.require_servers(removed)
             api = control_planes.connect(cluster, [node.name for node in removed])
             cluster = replace(cluster, control_planes=control_planes.endpoints(removed))
-            _remove(talosctl, api, cluster, removed, Change(leaving=names, staying=staying))
+            config_of = config_reader(talosctl, cluster.control_planes)
+            change = Change(leaving=names, staying=staying, config_of=config_of)
+            _remove(talosctl, api, cluster, removed, change)
     deletion_blocks.allow_deletion(cluster.run, names)
 
 

@@ -21,10 +21,11 @@ from .connection import RESTORE
 from .extensions import loss_reason, may_have_unnamed
 from .inputs import NodeInputs
 from .journal import Do, Entry, digest
+from .local_data import config_reader
 from .loop import Loop
 from .observer import Turn
 from .polling import is_api_down, wait_for
-from .rescheduling import placement
+from .rescheduling import Change, placement
 from .resources.node_props import NodeProps
 from .servers import Servers
 from .view import Goal
@@ -58,7 +59,7 @@ class Loss:
     """The data that erasing a node destroys. PVCs are named as `namespace/name`."""
 
     volumes: Set[str] | None = None
-    """The PVCs on its local disk. None if the Kubernetes API is unreachable."""
+    """The volumes on its local disk. None if the Kubernetes API is unreachable."""
     maybe_local: Sequence[str] = ()
     at_hetzner: Sequence[str] = ()
     """Messages about what is lost with the server, if that is deleted."""
@@ -105,8 +106,10 @@ class Replacement:
         at_hetzner = losses_of(node.server()) if new_server else []
         with suppress(ApiUnavailableError):
             if not is_api_down(node.api, self.name):
-                pod_placement = placement(node.api, [self.name])
-                volumes = {"/".join(claim) for claim in pod_placement.erased}
+                config = recorded.config if recorded else None
+                config_of = config_reader(self._talosctl, node.props.control_planes, config)
+                pod_placement = placement(node.api, [self.name], Change(config_of=config_of))
+                volumes = set(pod_placement.local_data)
                 return Loss(
                     volumes=volumes, maybe_local=pod_placement.maybe_local, at_hetzner=at_hetzner
                 )

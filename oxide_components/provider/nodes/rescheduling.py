@@ -5,7 +5,7 @@ For each pod, there are three possible results (`Answer`): it can be rescheduled
 rescheduled once an unavailable node is back, or it fits on no other node.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import Any, Final
@@ -15,7 +15,6 @@ from oxide_components.clients.kubernetes.drain import has_controller, is_evictab
 from oxide_components.clients.kubernetes.objects import (
     KubeNode,
     claims_of,
-    ephemeral_claims_of,
     qualified_name,
 )
 from oxide_components.clients.kubernetes.scheduling import (
@@ -24,7 +23,6 @@ from oxide_components.clients.kubernetes.scheduling import (
     Place,
     Pod,
     Terms,
-    demands,
     selector_terms,
     terms_text,
     volume_terms,
@@ -40,6 +38,8 @@ from oxide_components.common.process.progress import comes_true, log_progress
 from oxide_components.errors import UntouchedError, listed
 from oxide_components.provider.addons.addon_guard import CSI_DRIVER
 
+from .local_data import Claim, ConfigReader, LocalDisk
+
 PLACE_TIMEOUT = 60.0
 """
 Seconds to wait before removing a node if its pods fit only on nodes that are currently unavailable.
@@ -49,9 +49,6 @@ _AUTOSCALER: Final = (
     "/apis/apps/v1/namespaces/kube-system/deployments"
     f"?fieldSelector=metadata.name%3D{CLUSTER_AUTOSCALER}"
 )
-
-_Claim = tuple[str, str]
-"""Namespace and name of a PVC."""
 
 
 class LeftBehindError(UntouchedError):
@@ -115,11 +112,13 @@ class Placement:
     verdicts: Sequence[Verdict] = ()
     lone_pods: Sequence[str] = ()
     """Names of the pods that have no controller, and so are not recreated after an eviction."""
-    erased: Mapping[_Claim, str] = field(default_factory=dict)
+    erased: Mapping[Claim, str] = field(default_factory=dict)
     """
     The PVCs whose data would be lost, because it is on the local disk of a node to be removed. Maps
     each PVC to the name of that node.
     """
+    erased_paths: Mapping[str, str] = field(default_factory=dict)
+    """The same for `hostPath` volumes. Maps a description of each to the name of its node."""
     unregistered: Collection[str] = ()
     """Names of the nodes that have no Node object, which `kubectl drain` rejects."""
     cordoned: Collection[str] = ()
@@ -144,6 +143,12 @@ class Placement:
 
     def pods(self, answer: Answer) -> list[Verdict]:
         return [verdict for verdict in self.verdicts if verdict.answer is answer]
+
+    @property
+    def local_data(self) -> dict[str, str]:
+        """Maps a description of each volume that a removal would erase to the name of its node."""
+        claims = {f"PVC {'/'.join(claim)}": node for claim, node in self.erased.items()}
+        return {**claims, **self.erased_paths}
 
     @property
     def staying(self) -> list[str]:
@@ -188,7 +193,7 @@ class Placement:
         Return an error message if removing the nodes would erase data on local volumes, or if some
         of their pods fit on no other node. Otherwise return None.
         """
-        if self.erased:
+        if self.local_data:
             return self.erased_reason()
         # If no workers remain, ignore pods that only taints keep off the other nodes: this run
         # makes the control planes schedulable.
@@ -207,18 +212,18 @@ class Placement:
 
     def erased_reason(self) -> str | None:
         """Return an error message if a removal would erase local volumes, else None."""
-        if not self.erased:
+        if not self.local_data:
             return None
-        nodes = sorted({*self.erased.values()})
-        names = [f"{namespace}/{name}" for namespace, name in self.erased]
-        commands = [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]
-        discard = listed(commands)
+        nodes = sorted({*self.local_data.values()})
+        steps = []
         if registered := [node for node in nodes if node not in self.unregistered]:
-            discard = f"{self._drain_command(registered)}, then {discard}"
+            steps.append(self._drain_command(registered))
+        if deletions := [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]:
+            steps.append(listed(deletions))
         return (
-            f"The data of PVC {listed(names)} would be erased: it is on the local disk of "
-            f"{listed(nodes)}, regardless of the reclaim policy. To keep the data, keep the node "
-            f"or copy the data elsewhere. To discard it, run {discard}"
+            f"The data of {listed([*self.local_data])} would be erased: it is on the local disk of "
+            f"{listed(nodes)}, regardless of any reclaim policy. To keep the data, keep the node "
+            f"or copy the data elsewhere. To discard it, run {', then '.join(steps)}"
         )
 
     def let_wait(self, pods: Sequence[Verdict]) -> str:
@@ -260,6 +265,8 @@ class Change:
     Nodes that are meant to remain in the cluster. If one has no Node object, it counts as
     temporarily unavailable.
     """
+    config_of: ConfigReader | None = None
+    """Shows which user volumes are on Hetzner volumes. Without it, all count as local."""
 
 
 def placement(
@@ -304,13 +311,18 @@ def placement(
 
     verdicts = []
     lone_pods = []
-    erased: dict[_Claim, str] = {}
-    refused: set[_Claim] = set()
+    erased: dict[Claim, str] = {}
+    erased_paths: dict[str, str] = {}
+    refused: set[Claim] = set()
     for name, place in gone.items():
         pods = pods_on(api, name)
+        moving = [*filter(_has_to_move, pods)]
         if not comes_back:
-            erased |= dict.fromkeys(_local_claims(place, pods, volumes, existing), name)
-        for pod in filter(_has_to_move, pods):
+            disk = LocalDisk(place=place, node=nodes.get(name), config_of=change.config_of)
+            erased |= dict.fromkeys(disk.claims(pods, volumes, existing), name)
+            # The pod of a DaemonSet, such as a log collector, keeps only data about its node.
+            erased_paths |= dict.fromkeys(disk.host_paths(moving), name)
+        for pod in moving:
             verdict = _verdict(name, pod, affinity, others, scalable)
             if not has_controller(pod):
                 lone_pods.append(f"pod {verdict.pod}")
@@ -328,6 +340,7 @@ def placement(
         verdicts=verdicts,
         lone_pods=lone_pods,
         erased=erased,
+        erased_paths=erased_paths,
         unregistered=gone.keys() - nodes.keys(),
         cordoned={place.name for place in existing if place.needs_uncordon},
         maybe_local=[
@@ -402,7 +415,7 @@ def refuse_left_behind(
 def _verdict(
     node: str,
     pod: Pod,
-    affinity: Mapping[_Claim, Terms],
+    affinity: Mapping[Claim, Terms],
     others: Sequence[Place],
     scalable: Sequence[Place],
 ) -> Verdict:
@@ -442,30 +455,7 @@ def _verdict(
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
 
 
-def _local_claims(
-    node: Place, pods: Sequence[Pod], volumes: Mapping[_Claim, Any], others: Sequence[Place]
-) -> Iterator[_Claim]:
-    """Yield the PVCs whose data is on this node's disk and on no other node's."""
-    used = {claim for pod in pods for claim in claims_of(pod)}
-    # Exclude ephemeral PVCs: Kubernetes deletes them together with their pods.
-    ephemeral = {claim for pod in pods for claim in ephemeral_claims_of(pod)}
-    for claim in sorted(volumes.keys() - ephemeral):
-        spec = volumes[claim]["spec"]
-        terms = volume_terms(volumes[claim])
-        # Look for the node's name in the volume's node affinity under any label key, because CSI
-        # drivers for local disks use their own labels.
-        is_named = any(
-            demand["operator"] == "In" and node.name in demand["values"]
-            for term in terms
-            for demand in demands(term)
-        )
-        is_on_disk = "local" in spec or "hostPath" in spec
-        is_here = is_named or (is_on_disk and (node.suits(terms) if terms else claim in used))
-        if is_here and not any(place.suits(terms) for place in others):
-            yield claim
-
-
-def _bound_volumes(api: KubernetesApi) -> dict[_Claim, Any]:
+def _bound_volumes(api: KubernetesApi) -> dict[Claim, Any]:
     return {
         (claim["namespace"], claim["name"]): volume
         for volume in api.items("/api/v1/persistentvolumes")

@@ -12,6 +12,8 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 | wanted           | `NodeConfig.check`       | The node keeps its config, and is not repaired   |
 |                  |                          | or rebuilt.                                      |
 | older_record     | `NodeConfig.diff`        | The applied config counts as not recorded.       |
+| talosconfig      | `Roster.check`           | `--replace` deletes no server, because its local |
+|                  |                          | volumes cannot be checked.                       |
 | staying          | `Roster.diff`            | `nodes/staying` derives it from the servers, so  |
 |                  |                          | a drain still waits for an unregistered node.    |
 | removed          | `Roster.diff`            | Every node counts as a member, and               |
@@ -71,6 +73,7 @@ class Handovers(ClusterData):
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._uid: str | None = None
+        self._talosconfig: str | None = None
         self._wanted: dict[str, WantedNode] = {}
         self._older_records: dict[str, OlderRecord] = {}
         self._staying: Sequence[PlannedNode] | None = None
@@ -88,6 +91,13 @@ class Handovers(ClusterData):
     def uid(self) -> str | None:
         """Return the value of the Hetzner label `cluster-uid`."""
         return self._uid
+
+    def record_talosconfig(self, talosconfig: str) -> None:
+        self._talosconfig = talosconfig
+
+    def talosconfig(self) -> str | None:
+        """Return the credentials for a call in which a `Node` gets none from the program."""
+        return self._talosconfig
 
     def record_wanted(self, node: WantedNode) -> None:
         self._wanted[node.name] = node

@@ -193,6 +193,8 @@ def test_a_local_volume_keeps_its_node_until_the_pvc_is_deleted(stack: Stack) ->
         {**named, "kind": "PersistentVolumeClaim", "spec": claim},
     )
     stack.kubectl("wait", "pv/local", "--for=jsonpath={.status.phase}=Bound")
+    replaced = stack.run(*UP, "--replace", stack.server_urn(WORKER))
+    assert f"{WORKER} keeps its server: the data of PVC default/local" in replaced.text
     stack.set("workers", 0)
     refused = stack.run(*UP)
 

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Collection, Iterable
+from dataclasses import replace
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
@@ -16,6 +17,7 @@ from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.nodes.connection import fresh_kubeconfig
 from oxide_components.provider.nodes.inputs import DrainInputs
+from oxide_components.provider.nodes.local_data import config_reader
 from oxide_components.provider.nodes.rescheduling import (
     Change,
     LeftBehindError,
@@ -59,27 +61,42 @@ def preview_removals(
         staying=[*staying],
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
     )
+    try:
+        api, pod_placement = quick_placement(recorded, leaving, change)
+    except OxideError as error:
+        log_info(
+            urn,
+            f"could not check whether the pods can be rescheduled ({error}). The update repeats "
+            "this check before it removes a node",
+        )
+    else:
+        _report(urn, pod_placement, after_repairs=after_repairs)
+        warn_of_conditions(api, wanted)
+
+
+def quick_placement(
+    cluster: ClusterAccess, leaving: Collection[str], change: Change, config: str | None = None
+) -> tuple[KubernetesApi, Placement]:
+    """
+    Predict a removal through the first control plane that answers. Raise if none does so in time.
+
+    `config` is the recorded machine config, if only one node leaves.
+    """
     end = time.monotonic() + LOOKUP_TIMEOUT
-    reason = "the state has no control planes"
-    for node in recorded.control_planes:
+    failure = OxideError("the state has no control planes")
+    for node in cluster.control_planes:
         if time.monotonic() >= end:
             break
         try:
-            with Talosctl(recorded.talosconfig) as talosctl:
-                kubeconfig = fresh_kubeconfig(talosctl, [node], cluster, QUICK_API_TIMEOUT)
-            api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
-            pod_placement = placement(api, leaving, change)
+            with Talosctl(cluster.talosconfig) as talosctl:
+                name = cluster.cluster_name
+                kubeconfig = fresh_kubeconfig(talosctl, [node], name, QUICK_API_TIMEOUT)
+                api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
+                config_of = config_reader(talosctl, [node], config)
+                return api, placement(api, leaving, replace(change, config_of=config_of))
         except OxideError as error:
-            reason = str(error)
-        else:
-            _report(urn, pod_placement, after_repairs=after_repairs)
-            warn_of_conditions(api, wanted)
-            return
-    log_info(
-        urn,
-        f"could not check whether the pods can be rescheduled ({reason}). The update repeats this "
-        "check before it removes a node",
-    )
+            failure = error
+    raise failure
 
 
 def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Collection[str]) -> None:
@@ -94,7 +111,7 @@ def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Colle
 def _report(urn: str | None, pod_placement: Placement, *, after_repairs: bool) -> None:
     if reason := pod_placement.never_reason() or pod_placement.not_now_reason():
         # Only warn if the replacement workers may not exist yet. Data loss is always an error.
-        if pod_placement.erased or not after_repairs:
+        if pod_placement.local_data or not after_repairs:
             raise LeftBehindError(reason)
         log_warning(urn, reason)
     elif pod_placement.staying:

@@ -18,7 +18,7 @@ from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import cast_input, dump, is_known
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.attachment import ServerDrift
 from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.hetzner.server_types import refuse_unchecked_replacement
@@ -38,7 +38,9 @@ from oxide_components.provider.nodes.preview.announcement import (
     PlannedChange,
     announce,
 )
+from oxide_components.provider.nodes.preview.removals import quick_placement
 from oxide_components.provider.nodes.preview.restarts import announce_repairs, preview_restart
+from oxide_components.provider.nodes.rescheduling import Change
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
@@ -78,6 +80,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             # With `--replace`, Pulumi calls `diff` without the program's inputs before it deletes
             # the server. The other checks run in a later call, which has the inputs.
             refuse_unchecked_replacement(olds.node_name)
+            _refuse_erasure(olds)
             _warn_of_deletion(olds)
             return True
         needs_record = bool(news.wanted.config) and not olds.machine_configuration
@@ -265,6 +268,42 @@ def _warn_if_unrecorded(props: NodeProps) -> None:
             props.urn,
             f"{props.node_name} has a server that is not in the state, so creating one will fail. "
             "Run `oxide recover`, which adds the server to the state",
+        )
+
+
+def _is_replaced(props: NodeProps) -> bool:
+    """Pulumi also calls `diff` without inputs for all dependents of a target, which it keeps."""
+    command = engine_command()
+    is_plain = not (command.targets or command.excludes or command.replacements)
+    return command.replaces(props.server_urn) or (is_plain and command.operation == "update")
+
+
+def _refuse_erasure(props: NodeProps) -> None:
+    """Raise unless it is certain that the deletion of the node's server erases no local data."""
+    name = props.node_name
+    if not _is_replaced(props) or _is_gone(props):
+        return
+    command = f"`oxide replace {name} --new-server`"
+    talosconfig = Handovers.of(props).talosconfig()
+    if not talosconfig:
+        raise OxideError(
+            f"{name} keeps its server: a targeted update cannot check it for local volumes. Use "
+            f"--replace without a target, or run {command}"
+        )
+    cluster = replace(props, talosconfig=talosconfig)
+    try:
+        _, placement = quick_placement(
+            cluster, [name], Change(), unpack(props.machine_configuration)
+        )
+    except OxideError as error:
+        raise OxideError(
+            f"{name} keeps its server: Oxide cannot check it for local volumes ({error}). Check "
+            f"that your IP address is in adminCidrs. If the cluster is down, run {command}"
+        ) from None
+    if placement.local_data:
+        raise OxideError(
+            f"{name} keeps its server: the data of {listed([*placement.local_data])} is on its "
+            f"local disk. To erase it, run `oxide replace {name} --new-server --erase-local-volumes`"
         )
 
 

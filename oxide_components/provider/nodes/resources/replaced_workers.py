@@ -10,7 +10,7 @@ from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError, UntouchedError
+from oxide_components.errors import OxideError, UntouchedError, listed
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.inputs import DrainInputs
 from oxide_components.provider.nodes.preview.removals import preview_removals
@@ -63,7 +63,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         """
         Remove the workers of a `WorkerPool` that is deleted without its cluster.
 
-        An unreachable cluster is an error, except in a destroy or if no control plane is running.
+        An unreachable cluster is an error, unless no control plane is running.
         """
         if not props.pool:
             return
@@ -75,17 +75,31 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
         except UntouchedError as error:
-            if props.run.is_update and _has_running_control_plane(props):
-                # Fail: the cluster may be healthy, and only unreachable from this machine.
-                raise
+            # The cluster may be healthy, and only unreachable from this machine.
+            if running := _running_control_planes(props):
+                if props.run.is_update:
+                    raise
+                raise OxideError(_locked_out_reason(running)) from None
             deletion_blocks.allow_deletion(props.run, (node.name for node in pool))
             log_warning(props.urn, f"deleting the pool's servers without a drain: {error}")
 
 
-def _has_running_control_plane(props: ReplacedWorkersProps) -> bool:
+def _running_control_planes(props: ReplacedWorkersProps) -> list[str]:
+    """Return the names of their servers."""
     names = {node.name for node in props.control_planes}
     servers = Project.of(props.run, props.cluster_name).by_node()
-    return any(servers[name].status != "off" for name in names & servers.keys())
+    existing = [servers[name] for name in sorted(names & servers.keys())]
+    return [server.name for server in existing if server.status != "off"]
+
+
+def _locked_out_reason(control_planes: Sequence[str]) -> str:
+    commands = [f"`hcloud server poweroff {name}`" for name in control_planes]
+    return (
+        "The pool's servers were not deleted: the cluster does not answer, so Oxide cannot check "
+        "them for local volumes. If your IP address is not in adminCidrs, run `oxide firewall "
+        "open` in the cluster's stack, and destroy again. If the cluster is broken and you want "
+        f"to destroy it too, first run {listed(commands)}"
+    )
 
 
 def _whole_pool(props: ReplacedWorkersProps) -> list[PlannedNode]:

@@ -64,6 +64,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         # Record that `Roster` is part of this run. If `--target` excludes it, this call never
         # happens, and no server may be deleted.
         deletion_blocks.block_deletion(news.run)
+        if is_known(olds.cluster_name):
+            credentials = news if is_known(news.talosconfig) else olds
+            Handovers.of(olds).record_talosconfig(credentials.talosconfig)
         refusal = (
             taken_refusal(news)
             or late_pool_refusal(olds, news)

@@ -10,6 +10,7 @@ import yaml
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.components.addons.credentials import hcloud_credentials
+from oxide_components.components.assembly import autoscaling
 from tests.support.recording import Recorder, record, resolve
 
 RELEASE = "kubernetes:helm.sh/v3:Release"
@@ -247,6 +248,21 @@ def test_the_node_template_has_no_zone_if_zone_labels_are_disabled() -> None:
 
     assert "topology.kubernetes.io/region" in config["labels"]
     assert not [key for key in config["labels"] if key.endswith("/zone")]
+
+
+@pytest.mark.parametrize("has_user_volume", [False, True])
+def test_the_autoscaler_keeps_local_storage_if_a_pool_has_a_user_volume(
+    monkeypatch: pytest.MonkeyPatch, has_user_volume: bool
+) -> None:
+    # The mocks apply no patches.
+    volume = "---\n{apiVersion: v1alpha1, kind: UserVolumeConfig, name: data}\n"
+    text = "version: v1alpha1\n" + (volume if has_user_volume else "")
+    monkeypatch.setattr(autoscaling, "machine_configuration", lambda *_: pulumi.Output.secret(text))
+    deployment = _record_autoscaled().named("x-autoscaler")
+    (container,) = deployment.inputs["spec"]["template"]["spec"]["containers"]
+
+    assert f"--skip-nodes-with-local-storage={json.dumps(has_user_volume)}" in container["command"]
+    assert "spec" not in deployment.secret_inputs
 
 
 def test_the_autoscaler_gets_the_id_of_a_custom_image() -> None:

@@ -13,6 +13,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPoolLifeCycle
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
+from oxide_components.provider.nodes.resources import node
 from oxide_components.provider.nodes.resources.node import NodeLifeCycle
 from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
@@ -48,6 +49,7 @@ def loss_warnings(monkeypatch):
 
     monkeypatch.setattr(progress, "_log", log)
     set_engine_command(monkeypatch, ["pulumi", "up"])
+    monkeypatch.setattr(node, "_refuse_erasure", lambda _: None)
     return messages
 
 

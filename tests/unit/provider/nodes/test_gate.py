@@ -85,7 +85,7 @@ ALLOWED = {
     "a scale-down": (cluster(leaving("cp3"), leaving("cp2")), REMOVE),
     "the removal of a dead member": (cluster(leaving("cp3", **DEAD), leaving("cp2")), REMOVE),
     "agreed volumes": (
-        cluster(replaced("w1", local_volumes={"a/b"}, agreed_volumes={"a/b"})),
+        cluster(replaced("w1", local_volumes={"PVC a/b"}, agreed_volumes={"PVC a/b"})),
         REPLACE,
     ),
     "--erase-local-volumes": (
@@ -97,9 +97,9 @@ ALLOWED = {
 REFUSED = {
     # Erasing
     "protection": (cluster(node("w1", is_protected=True)), ERASES, "disable-protection 7"),
-    "a local volume": (cluster(leaving("w1", local_volumes={"a/b"})), REMOVE, "PVC a/b"),
+    "a local volume": (cluster(leaving("w1", local_volumes={"PVC a/b"})), REMOVE, "PVC a/b"),
     "a volume that came after the consent": (
-        cluster(replaced("w1", local_volumes={"a/b", "a/c"}, agreed_volumes={"a/b"})),
+        cluster(replaced("w1", local_volumes={"PVC a/b", "PVC a/c"}, agreed_volumes={"PVC a/b"})),
         (*STOPS, *REPLACE),
         "PVC a/c",
     ),

@@ -159,6 +159,20 @@ def test_an_update_keeps_a_pool_whose_running_cluster_is_unreachable(
     assert not deletion_blocks.is_blocked(this_run(), workers)
 
 
+def test_a_destroy_keeps_a_pool_whose_running_cluster_is_unreachable(
+    cluster: RemovalCluster,
+) -> None:
+    cluster.api_down = True
+    provider = DictLifeCycle(ReplacedWorkersLifeCycle())
+    props = {**_props(), "pool": _props(1, 2)["nodes"]}
+
+    with pytest.raises(OxideError, match=r"local volumes.*`hcloud server poweroff demo-cp-1`"):
+        provider.delete("demo", props)
+
+    cluster.kill("demo-cp-1")
+    provider.delete("demo", props)
+
+
 @pytest.mark.parametrize(
     "bystander", [{POOL_NODE_LABEL: "db"}, {NODE_GROUP_LABEL: "demo-worker"}], ids=str
 )
