@@ -26,6 +26,9 @@ gc.set_threshold(100_000)
 for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):
     os.environ.pop(_name, None)
 
+# On GitHub's runners, Oxide would refuse the upgrades of tests, which have no bucket.
+os.environ.pop("RUNNER_ENVIRONMENT", None)
+
 # Tests run the suggested commands in bash.
 os.environ["SHELL"] = "/bin/bash"
 

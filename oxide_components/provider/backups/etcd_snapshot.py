@@ -44,6 +44,12 @@ def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
     bucket = props.etcd_snapshot_bucket
     if activity.has_etcd_snapshot or not (directory or bucket):
         return
+    if not bucket and os.environ.get("RUNNER_ENVIRONMENT") == "github-hosted":
+        raise OxideError(
+            "backup.bucket is not set, so the change cannot start: its etcd snapshot would be lost "
+            "with this GitHub runner. Set the bucket (docs/backups.md), or run `pulumi up` on your "
+            "own computer"
+        )
     if directory:
         make_directory(directory)
     log_progress(props.urn, "taking an etcd snapshot")

@@ -88,6 +88,18 @@ def test_a_snapshot_is_a_file_that_only_its_owner_can_read(messages: list[str]) 
     assert messages == [f"etcd snapshot: {file}"]
 
 
+def test_a_hosted_runner_changes_nothing_without_a_bucket(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RUNNER_ENVIRONMENT", "github-hosted")
+
+    with pytest.raises(OxideError, match=r"backup\.bucket is not set"):
+        _take_once(FakeTalosctl(), etcd_snapshot_directory="kept")
+    # The user has turned snapshots off.
+    _take_once(FakeTalosctl(), etcd_snapshot_directory="")
+    with object_storage("backups") as storage:
+        bucket = _bucket(storage.endpoint)
+        _take_once(FakeTalosctl(), etcd_snapshot_directory="kept", etcd_snapshot_bucket=bucket)
+
+
 def test_without_a_control_plane_there_is_no_snapshot() -> None:
     with pytest.raises(OxideError, match="snapshot failed: no control plane is available"):
         _take_once(FakeTalosctl(), etcd_snapshot_directory="kept", control_planes=[])
