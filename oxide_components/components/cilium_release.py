@@ -40,6 +40,7 @@ from .assembly.context import Assembly
 from .assembly.steps import declare_cluster
 from .base.provider_modules import load_provider_modules
 from .control_plane import ControlPlane
+from .guards.moved import unless_moved
 from .guards.update_warnings import with_update_warnings
 from .standalone.forms import is_composed, validated
 
@@ -161,6 +162,8 @@ class CiliumRelease(pulumi.ComponentResource):
             # Retain only the first policy. The additional ones must be deleted when
             # `metadata_access` no longer needs them.
             extra = pulumi.ResourceOptions(hooks=hooks, retain_on_delete=None if suffix else retain)
+            if suffix and retain:
+                extra = extra.merge(pulumi.ResourceOptions(hooks=unless_moved(self, policy)))
             kubernetes.apiextensions.CustomResource(
                 policy,
                 api_version="cilium.io/v2",

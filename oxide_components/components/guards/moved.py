@@ -1,4 +1,4 @@
-"""Rejects a preview that creates a Hetzner resource which the state has under a different URN."""
+"""Rejects the creation of a resource which the state has under a different URN."""
 
 import asyncio
 from typing import Any
@@ -57,6 +57,32 @@ def refuse_if_moved(
         # Make the ID wait for the check. A component for other languages ignores unused outputs.
         checked: pulumi.Output[None] = pulumi.Output.from_input(check())
         replace_output(child, "id", checked.apply(lambda _: id_))
+
+
+def unless_moved(component: pulumi.Resource, child_name: str) -> pulumi.ResourceHookBinding:
+    """
+    Return a hook that stops the creation of a child which the state has below another parent.
+
+    Use it for an object that Pulumi would adopt under the new URN, and delete under the old one.
+    """
+
+    async def check(args: pulumi.ResourceHookArgs) -> None:
+        state = await recorded_state()
+        for old, resource in state.items():
+            if (
+                old != args.urn
+                and resource["type"] == args.type
+                and old.endswith(f"::{child_name}")
+            ):
+                named_as_parent = old.removesuffix(child_name) + component.pulumi_resource_name
+                raise pulumi.RunError(
+                    f"{title_of(component)} has a new parent, so Pulumi would delete {child_name} "
+                    f"from the cluster. {alias_advice(state, named_as_parent)}"
+                )
+
+    options = pulumi.ResourceHookOptions(on_dry_run=True)
+    hook = pulumi.ResourceHook(f"{child_name}-unless-moved", check, options)
+    return pulumi.ResourceHookBinding(before_create=[hook])
 
 
 async def existing(component: pulumi.Resource, kind: Kind) -> list[Any] | None:

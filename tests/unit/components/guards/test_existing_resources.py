@@ -90,6 +90,22 @@ def _declare_network(component):
     moved.refuse_if_moved(component, network, "demo")
 
 
+@pytest.mark.parametrize(
+    ("name", "is_refused"), [("demo-policy-2", True), ("demo-policy-3", False)]
+)
+def test_a_child_that_the_state_has_below_another_parent_is_refused(
+    listing, state, name, is_refused
+):
+    state[f"{PATH}::new"] = {"type": COMPONENT, "outputs": {}}
+    state[f"{PATH}$Policy::demo-policy-2"] = {"type": "Policy", "outputs": {}}
+
+    def declare(component):
+        (hook,) = moved.unless_moved(component, name).before_create
+        pulumi.Output.from_input(hook(SimpleNamespace(urn=f"moved::{name}", type="Policy")))
+
+    assert _preview_error(declare).endswith(f'aliases=["{PATH}::new"]') is is_refused
+
+
 def test_renamed_secrets_are_refused_with_the_alias_of_their_own_component(listing):
     assert _creation_error(NEW_SECRETS).endswith(ALIAS)
 
