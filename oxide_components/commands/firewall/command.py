@@ -33,7 +33,7 @@ def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
         _await_applied(firewalls, access)
         _report_reach(firewalls, address)
     print(for_stack(f"To end the access, run `{access.close_command}`.", pulumi.stack))
-    print(f"After {access.expiry:%Y-%m-%d %H:%M} UTC, any open or close of this stack removes it.")
+    print(f"After {access.expiry:%Y-%m-%d %H:%M} UTC, the next update, open or close removes it.")
 
 
 def _report_reach(firewalls: TemporaryFirewalls, address: str) -> None:

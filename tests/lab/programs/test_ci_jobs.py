@@ -17,6 +17,7 @@ from tests.lab.helpers.workflows import RUNNER, on_runner, run_workflow
 from tests.support.soak import only_in_soak
 
 OFFICE = "93.184.216.34"
+COLLEAGUE = "93.184.216.35"
 
 KILLED_WITH_ITS_LOCK = """
 pulumi() {
@@ -105,6 +106,21 @@ def test_the_advice_for_a_new_admin_ip_opens_and_closes_the_firewall(stack: Stac
 
     on_runner(stack, opened.stdout.split("`")[1])
     assert RUNNER not in _firewalls(stack)
+
+
+def test_an_update_closes_only_the_expired_access(stack: Stack) -> None:
+    for address in (RUNNER, COLLEAGUE):
+        on_runner(stack, f"bin/oxide firewall open --address {address}")
+    (firewall,) = stack.cloud.firewalls.get_all(label_selector=f"oxide/access-address={COLLEAGUE}")
+    firewall.update(labels=firewall.labels | {"oxide/access-expiry": "1"})
+
+    assert f"closes the expired temporary access of {COLLEAGUE}" in stack.ok("preview").text
+    assert COLLEAGUE in _firewalls(stack)
+    stack.up()
+
+    assert COLLEAGUE not in _firewalls(stack)
+    assert RUNNER in _firewalls(stack)
+    on_runner(stack, "bin/oxide firewall close")
 
 
 @only_in_soak

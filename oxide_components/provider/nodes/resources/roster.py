@@ -37,6 +37,7 @@ from oxide_components.provider.run_data import deletion_blocks
 from oxide_components.provider.run_data.handovers import Handovers
 
 from . import roster_repairs
+from .roster_access import announce_closing, close_expired_access
 from .roster_props import RosterProps, new_nodes
 from .roster_quota import make_room, needs_room
 from .roster_refusals import (
@@ -102,7 +103,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             superseded = _names(olds.with_server(olds.superseded or ()))
             deletion_blocks.block_deletion(news.run, (olds.names | superseded) - news.names)
             handovers.record_removed((olds.names | _names(olds.superseded)) - news.names)
-        if not _needs_update(olds, news):
+        closes_access = announce_closing(olds)
+        if not (closes_access or _needs_update(olds, news)):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
@@ -140,6 +142,8 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             # existing nodes.
             raise OxideError(refusal)
         _require_servers(news)
+        # First, so that a run which relied on that access is locked out before it changes a node.
+        close_expired_access(news)
         # A node whose server is gone can still have a primary IP.
         former_names = _names(olds.leaving)
         olds = _with_restarted(_without_finished(olds, news), news, REQUEST_TIMEOUT)
