@@ -39,7 +39,7 @@ from .progress import is_finished, lagging_reason
 _EFFECTS: Final = {
     Pass.ACCEPT: (
         "A rotation takes three runs and cannot be cancelled. Before you start, set "
-        "clusterIdentifier on every Kubernetes provider that you declare for this cluster. "
+        "clusterIdentifier on this cluster's Kubernetes providers in other stacks and languages. "
         "Otherwise Pulumi replaces all resources of that provider"
     ),
     Pass.ISSUE: (

@@ -35,7 +35,7 @@ def on_runner(stack: Stack, script: str) -> Step:
     site = stack.project / "site"
     site.mkdir(exist_ok=True)
     (site / "sitecustomize.py").write_text(_LOOKUP)
-    variables = f"export STACK={stack.name} PYTHONPATH=$PWD/site"
+    variables = f"export STACK={stack.name} RUNNER_ENVIRONMENT=github-hosted PYTHONPATH=$PWD/site"
     process = run_shell(stack.lab, stack.project, f"{variables}\n{script}")
     print(f"$ {script}\n{process.stdout}")
     assert TRACEBACK not in process.stdout

@@ -1,4 +1,4 @@
-# Applies each change that is merged. Set backup.bucket: local snapshots are lost with the runner.
+# Applies each change that is merged. Upgrades need backup.bucket for their etcd snapshot.
 # Untried on GitHub. To enable it, move this file to .github/workflows/ (Oxide's docs/ci.md).
 name: up
 on:
