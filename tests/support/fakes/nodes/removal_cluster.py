@@ -89,7 +89,9 @@ class RemovalCluster(FakeCluster):
             update=update,
             protection={"delete": name in self.protected},
             server_type=SimpleNamespace(name="cpx21"),
-            public_net=SimpleNamespace(ipv4=SimpleNamespace(ip=f"192.0.2.{id_}"), ipv6=None),
+            public_net=SimpleNamespace(
+                ipv4=SimpleNamespace(ip=f"192.0.2.{id_}"), ipv6=None, firewalls=[]
+            ),
             status="running" if name in self.alive.values() else "off",
             STATUS_OFF="off",
             private_net=[SimpleNamespace(ip=self.addresses[name], network=SimpleNamespace(id=1))],

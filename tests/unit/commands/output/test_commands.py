@@ -187,7 +187,7 @@ def test_replace_does_not_mask_the_pvcs_that_it_would_erase(demo, monkeypatch, c
     )
     demo.run("--help")
     target = SimpleNamespace(wanted=SimpleNamespace(name="demo-worker-1", talos_version="v1"))
-    loss = Loss(volumes={"bookshop/admin", "bookshop/data-orders-postgresql-0"})
+    loss = Loss(volumes={"PVC bookshop/admin", "PVC bookshop/data-orders-postgresql-0"})
     monkeypatch.setattr(replace_command, "targets_of", lambda *_: [target])
     monkeypatch.setattr(replace_command, "_checked", lambda *_: ({"demo-worker-1": loss}, []))
     monkeypatch.setattr(sys, "stdin", io.StringIO("no"))
@@ -195,7 +195,7 @@ def test_replace_does_not_mask_the_pvcs_that_it_would_erase(demo, monkeypatch, c
     assert main(["replace", "demo-worker-1", "--stack=bookshop", *options]) == 1
 
     text = "".join(capsys.readouterr())
-    claims = "PVC bookshop/admin, bookshop/data-orders-postgresql-0"
+    claims = "PVC bookshop/admin, PVC bookshop/data-orders-postgresql-0"
     assert f"{claims} is on the local disk of demo-worker-1" in text
     advice = "oxide replace --stack bookshop demo-worker-1 --yes --erase-local-volumes`"
     assert (advice in text) == bool(options)

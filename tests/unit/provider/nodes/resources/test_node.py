@@ -11,6 +11,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.talos import etcd
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
+from oxide_components.provider.nodes.resources import node as node_resource
 from tests.support.fakes.nodes.cluster import address_of
 from tests.support.fakes.nodes.hetzner_server import FakeServer
 from tests.support.fakes.nodes.running_cluster import (
@@ -64,6 +65,7 @@ def test_a_server_is_not_deleted_for_a_replacement_if_the_command_is_unknown(
 ) -> None:
     olds = cluster.props("demo-worker-1")
     before_deletion = {**olds, "server_id": Unknown(), "kubeconfig": ""}
+    monkeypatch.setattr(node_resource, "_refuse_erasure", lambda _: None)
     set_engine_command(monkeypatch, ["pulumi", "up", "--replace=**"])
     assert cluster.preview(NodeWithConfig(), olds, before_deletion)
 
