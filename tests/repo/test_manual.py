@@ -31,6 +31,7 @@ PRINTED_BY_OTHERS = {
         "no stack selected",
         "passphrase must be set",
         "currently locked by",
+        "Default provider for 'kubernetes' disabled",
         "Another update is currently in progress",
         "pending operations from previous deployment",
         "failed to load checkpoint",

@@ -97,7 +97,7 @@ class ProviderGuard:
         if not isinstance(props.get("kubeconfig"), pulumi.Output):
             return None
         given = _ProviderInputs(props["kubeconfig"], props.get("cluster_identifier"))
-        safe: pulumi.Output[_ProviderInputs] = pulumi.Output.from_input(self._inputs(args, given))
+        safe: pulumi.Output[Any] = pulumi.Output.from_input(self._inputs(args, given))
         props["kubeconfig"] = safe.apply(lambda inputs: inputs.kubeconfig)
         props["cluster_identifier"] = safe.apply(lambda inputs: inputs.identifier)
         return pulumi.ResourceTransformationResult(args.props, args.opts)

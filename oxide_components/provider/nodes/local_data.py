@@ -32,13 +32,13 @@ _ATTACHED_DISK: Final = re.compile(r"Volume|!\s*system_disk|/dev/sd[b-z]")
 
 
 def config_reader(
-    talosctl: Talosctl, control_planes: Sequence[Endpoint], recorded: str | None = None
+    talosctl: Talosctl, control_planes: Sequence[Endpoint], known: str | None = None
 ) -> ConfigReader:
-    """Prefer the `recorded` config, because the node may be down. Without one, ask the node."""
+    """Prefer a `known` config, because the node may be down. Without one, ask the node."""
 
     def read(node: KubeNode) -> str:
-        if recorded or not node.internal_address:
-            return recorded or ""
+        if known or not node.internal_address:
+            return known or ""
         with suppress(TalosError):
             return TalosNode(talosctl, node.name, node.internal_address, control_planes).config()
         return ""
@@ -82,7 +82,7 @@ class LocalDisk:
     def host_paths(self, pods: Sequence[Pod]) -> Iterator[str]:
         """Describe each `hostPath` of these pods that is in a user volume on this disk."""
         for pod in pods:
-            for volume in pod["spec"].get("volumes") or ():
+            for volume in pod.get("spec", {}).get("volumes") or ():
                 path = volume.get("hostPath", {}).get("path", "")
                 if _USER_VOLUME.match(path) and not self._is_on_hetzner_volume(path):
                     yield f"hostPath {path} of pod {qualified_name(pod)}"

@@ -235,8 +235,8 @@ class Observer:
             node = node.with_server(server) if server else node
         try:
             if gate.erases(node, do) and node.agreed_volumes is not None:
-                recorded = node.recorded.config if node.recorded else None
-                config_of = config_reader(self._talosctl, self._cluster.control_planes, recorded)
+                config = node.wanted.config if node.wanted else None
+                config_of = config_reader(self._talosctl, self._cluster.control_planes, config)
                 pod_placement = placement(self._api, [node.name], Change(config_of=config_of))
                 node = replace(node, local_volumes=set(pod_placement.local_data))
             if do == Do.CORDON and not node.is_down:

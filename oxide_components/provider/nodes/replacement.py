@@ -106,8 +106,7 @@ class Replacement:
         at_hetzner = losses_of(node.server()) if new_server else []
         with suppress(ApiUnavailableError):
             if not is_api_down(node.api, self.name):
-                config = recorded.config if recorded else None
-                config_of = config_reader(self._talosctl, node.props.control_planes, config)
+                config_of = config_reader(self._talosctl, node.props.control_planes, wanted.config)
                 pod_placement = placement(node.api, [self.name], Change(config_of=config_of))
                 volumes = set(pod_placement.local_data)
                 return Loss(
