@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from hcloud.locations import Location
 from hcloud.server_types import ServerType
+from hcloud.servers import ServersClient
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.talos.node_api import TalosNode
@@ -446,3 +447,35 @@ def test_a_refused_restart_of_cilium_stops_no_reboot(demo, reconnect):
 
     assert (result.code, demo.reboots) == (0, [FIRST, SECOND])
     assert "warning: Cilium was not restarted" in result.errors
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_hetzner_error_does_not_count_a_rebooting_worker_as_off(demo, shop, reconnect):
+    path = f"/servers/{shop.server(FIRST).id}"
+    demo.fault(kind="error", method="GET", path=path, status=403, code="forbidden", count=0)
+    demo.machine(FIRST)["lacks_kubelet"] = True
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, demo.reboots) == (1, [FIRST])
+    assert f"{FIRST}: is not back" in result.output
+
+
+@pytest.mark.usefixtures("restored")
+@pytest.mark.parametrize("status", ["stopping", "migrating", "unknown"])
+def test_an_outdated_worker_keeps_its_volume_unless_it_is_off(
+    demo, shop, reconnect, monkeypatch, moved, status
+):
+    def with_status(*arguments, **options):
+        servers = get_all(*arguments, **options)
+        next(server for server in servers if server.name == SECOND).data_model.status = status
+        return servers
+
+    get_all = ServersClient.get_all
+    monkeypatch.setattr(ServersClient, "get_all", with_status)
+    demo.boot(FIRST)
+    shop.stateful_set("db", "data")
+    shop.volume("detached", **{"pvc-name": "data-db-1"})
+
+    assert reconnect("--yes").code == 1
+    assert (demo.kubernetes.paths_of("POST"), shop.holder_of(moved)) == ([PVS], SECOND)
