@@ -26,7 +26,7 @@ from .consent import agreed_bindings, check_chosen
 from .decision import Binding
 from .executor import Executor
 from .nodes import delete_orphaned_nodes, register_nodes
-from .reboots import Reboots, WorkersDownError, check_clock
+from .reboots import Reboots, WorkersDownError, check_clock, check_talos_api
 from .report import (
     exchanged_claims,
     node_plan,
@@ -97,6 +97,8 @@ def _checked_comparison(
     cluster: RecordedCluster, api: KubernetesApi, request: Request
 ) -> Comparison:
     assumptions = Assumptions(wanted_volumes=request.volumes, is_restored=request.after_restore)
+    if request.after_restore:
+        check_talos_api(cluster)
     try:
         comparison = Comparison.of(cluster, api, assumptions)
     except OxideError as error:

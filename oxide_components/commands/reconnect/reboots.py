@@ -5,6 +5,7 @@ It does not drain them: their kubelets would see no eviction, and their operator
 """
 
 from collections.abc import Callable, Iterator, Sequence, Sized
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
@@ -13,10 +14,13 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import not_ready_reason
+from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
+from oxide_components.commands.survey.deadlines import TimedTalosctl
 from oxide_components.commands.survey.outdated_workers import (
     Restore,
     RunningNode,
@@ -24,6 +28,7 @@ from oxide_components.commands.survey.outdated_workers import (
 )
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.facts.naming import LABEL_RESTORE
+from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,
@@ -56,6 +61,23 @@ class Rollout:
 
     def takes_turns(self, workers: Sized) -> bool:
         return len(workers) > self.max_unavailable
+
+
+def check_talos_api(cluster: RecordedCluster) -> None:
+    """Behind a closed firewall, every worker would seem to hang."""
+
+    def silent_reason(node: Endpoint) -> str | None:
+        with TimedTalosctl(cluster.outputs["talosconfig"], THOROUGH_TIMEOUT) as talosctl:
+            return TalosNode(talosctl, node.name, node.private_address, [node]).silent_reason()
+
+    with ThreadPoolExecutor() as threads:
+        reasons = list(threads.map(silent_reason, cluster.control_planes))
+    if reasons and all(reasons):
+        raise OxideError(
+            f"no control plane's Talos API answers ({reasons[0]}), so no worker can be rebooted. "
+            "Nothing was changed. If adminCidrs does not include this machine's IP address, run "
+            "`oxide firewall open`. Otherwise `oxide diagnose` shows the cause"
+        )
 
 
 def check_clock(comparison: Comparison) -> None:

@@ -479,3 +479,26 @@ def test_an_outdated_worker_keeps_its_volume_unless_it_is_off(
 
     assert reconnect("--yes").code == 1
     assert (demo.kubernetes.paths_of("POST"), shop.holder_of(moved)) == ([PVS], SECOND)
+
+
+@pytest.mark.parametrize("is_labelled", [True, False])
+def test_a_blocked_talos_api_stops_the_command_at_once(demo, reconnect, clock, is_labelled):
+    if is_labelled:
+        demo.record_restore()
+    for machine in demo.talos.values():
+        machine["refuses"] = True
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, result.output, clock.now, demo.kubernetes.writes) == (1, "", 0, [])
+    assert "`oxide firewall open`" in result.errors
+    assert "hcloud server" not in result.errors
+
+
+@pytest.mark.usefixtures("restored")
+def test_one_control_plane_that_answers_is_enough(demo, reconnect):
+    for name in ("demo-cp-1", "demo-cp-2"):
+        demo.machine(name)["refuses"] = True
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [FIRST, SECOND]
