@@ -13,6 +13,7 @@ from requests import RequestException, Response
 from oxide_components.clients.downloads import is_untrusted
 from oxide_components.common.private_names import require
 
+from .clock import set_clock
 from .responses import MISSING_FIELD, add_servers_of_volumes, require_fields
 
 _T_co = TypeVar("_T_co", covariant=True)
@@ -184,6 +185,7 @@ def _request_once(
         # hcloud drops the status of a response that has an error code.
         error.http_status = responses[-1].status_code  # type: ignore[attr-defined]
         raise
+    set_clock(responses[-1].headers.get("Date", ""))
     if method == "GET":
         require_fields(answer)
         add_servers_of_volumes(answer, client)
