@@ -13,6 +13,7 @@ from typing import Final
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
+from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.common.facts.naming import LABEL_RESTORE
 from oxide_components.common.process.progress import log_warning
 from oxide_components.errors import OxideError
@@ -26,15 +27,20 @@ _TIME_FORMAT: Final = "%Y%m%d%H%M%S"
 
 def label_restore(props: BootstrapProps) -> None:
     """Call it before the restore. Only warn of a failure, because the cluster is down."""
-    now = datetime.now(UTC)
     try:
         servers = Project.of(props.run, props.cluster_name).by_node(props.server_of)
-        write_label(filter(None, (servers.get(node.name) for node in props.control_planes)), now)
+        control_planes = filter(None, (servers.get(node.name) for node in props.control_planes))
+        write_label(control_planes, hetzner_time())
     except HetznerError as error:
-        command = f"hcloud server add-label --overwrite {props.control_planes[0].server_id}"
-        label = f"{LABEL_RESTORE}={now:{_TIME_FORMAT}}"
-        fix = f"Before you reconnect or refresh the stack, run `{command} {label}`"
+        command = label_command(props.control_planes[0].server_id)
+        fix = f"Before you reconnect or refresh the stack, run `{command}`"
         log_warning(props.urn, f"this restore is not recorded: {error}. {fix}")
+
+
+def label_command(server_id: int | str) -> str:
+    """Return the command that records a restore at the present time."""
+    label = f"{LABEL_RESTORE}={hetzner_time():{_TIME_FORMAT}}"
+    return f"hcloud server add-label --overwrite {server_id} {label}"
 
 
 def write_label(servers: Iterable[BoundServer], time: datetime) -> None:
@@ -44,11 +50,20 @@ def write_label(servers: Iterable[BoundServer], time: datetime) -> None:
 
 
 def last_restore(props: ApiGateProps) -> int | None:
-    """Return the highest number of any restore that is known, or None if there was none."""
-    numbers = [props.restores, props.refreshed_restores]
+    servers = []
     with suppress(OxideError):
-        numbers += restore_numbers(Project.for_preview(props.run, props.cluster_name).servers())
-    return max(filter(None, numbers), default=None)
+        servers = Project.for_preview(props.run, props.cluster_name).servers()
+    return restore_number(servers, props.restores, props.refreshed_restores)
+
+
+def restore_number(servers: Iterable[BoundServer], *recorded: int | None) -> int | None:
+    """
+    Return the number of the last restore, or None if none is known.
+
+    The state's numbers outlast the servers. A label overrides them, so that it can be corrected.
+    """
+    numbers = restore_numbers(servers) or [int(number) for number in recorded if number]
+    return max(numbers, default=None)
 
 
 def restore_numbers(servers: Iterable[BoundServer]) -> list[int]:

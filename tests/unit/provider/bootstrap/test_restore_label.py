@@ -82,7 +82,7 @@ def stack(monkeypatch):
     monkeypatch.setattr(bootstrap, "_attach_servers", lambda _props: None)
     monkeypatch.setattr(bootstrap, "_wait_for_startup", lambda *_: None)
     times = (datetime(2027, 1, 1, tzinfo=UTC) + timedelta(hours=hour) for hour in count())
-    monkeypatch.setattr(restore_label, "datetime", SimpleNamespace(now=lambda _zone: next(times)))
+    monkeypatch.setattr(restore_label, "hetzner_time", lambda: next(times))
     with running(Settings(token=TOKEN, action_seconds=0)) as root:
         monkeypatch.setattr(this_run(), "account", Account(token=TOKEN, endpoint=f"{root}/v1"))
         hetzner = Hetzner(root)
@@ -125,6 +125,13 @@ def test_a_new_control_plane_without_the_label_changes_no_release(stack):
     server.update(labels=naming.labels("demo", pool="cp", index=1))
 
     assert stack.refreshed_description() == description
+
+
+def test_a_refresh_takes_over_a_corrected_label(stack):
+    stack.gate.outputs["refreshed_restores"] = 29990101000000
+    stack.up(has_data=False)
+
+    assert stack.refreshed_description().endswith("After restore 20270101000000")
 
 
 def test_a_restore_by_an_earlier_release_keeps_its_number(stack):
