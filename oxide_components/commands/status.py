@@ -16,6 +16,7 @@ from .diagnose import grouped
 from .findings.cluster import credentials_of, findings, verdict
 from .findings.finding import Finding
 from .findings.hetzner import kind_of
+from .findings.mismatches.check import brief_findings
 from .findings.production import PAGE, production_gaps, state_backend
 from .output.streams import print_json, publishable
 from .report_blocks import Block, Line, Styled, Table, Tone
@@ -57,7 +58,8 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     warn_of_unfinished_clusters(pulumi, cluster.deployment)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     survey.await_starting_pods()
-    all_findings = [finding.masked() for finding in findings(survey, pulumi.cluster)]
+    mismatches = brief_findings(survey)
+    all_findings = [finding.masked() for finding in findings(survey, pulumi.cluster, mismatches)]
     gaps = production_gaps(cluster, backend.result(), pulumi.cluster)
     data = {**_data(survey, all_findings), "production_gaps": [asdict(gap) for gap in gaps]}
     if as_json:

@@ -7,11 +7,11 @@ It does not drain them: their kubelets would see no eviction, and their operator
 from collections.abc import Callable, Iterator, Sequence, Sized
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Final
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
+from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import not_ready_reason
 from oxide_components.clients.talos.node_api import TalosNode
@@ -27,7 +27,6 @@ from oxide_components.commands.survey.outdated_workers import (
     has_booted_since,
 )
 from oxide_components.commands.volumes.comparison import Comparison
-from oxide_components.common.facts.naming import LABEL_RESTORE
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
@@ -35,7 +34,7 @@ from oxide_components.common.process.progress import (
     wait_until,
 )
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.bootstrap.restore_label import write_label
+from oxide_components.provider.bootstrap.restore_label import label_command, write_label
 from oxide_components.provider.nodes.inputs import ChangeInputs
 
 from . import traffic
@@ -83,10 +82,11 @@ def check_talos_api(cluster: RecordedCluster) -> None:
 def check_clock(comparison: Comparison) -> None:
     """Before the time of the restore, a worker would still be outdated after its reboot."""
     restore = comparison.restore
-    if restore and comparison.outdated_workers and restore.time > datetime.now(UTC):
+    if restore and comparison.outdated_workers and restore.time > hetzner_time():
+        command = " && ".join(label_command(server.id) for server in comparison.control_planes)
         raise OxideError(
-            f"{restore} is in the future. Correct this machine's clock, or else the label "
-            f"{LABEL_RESTORE} of the control planes' servers ({PAGE}). Nothing was changed"
+            f"{restore} is in the future according to Hetzner's clock ({PAGE}). Nothing was "
+            f"changed. To correct its time, run `{command}`, then this command again"
         )
 
 
@@ -135,9 +135,7 @@ class Reboots:
 
     def _record_restore(self) -> None:
         """Let the next run tell which workers this one has rebooted."""
-        servers = self._announced.with_current_hetzner().hetzner.nodes
-        names = {endpoint.name for endpoint in self._cluster.control_planes} & servers.keys()
-        write_label([servers[name] for name in sorted(names)], self._restore.time)
+        write_label(self._announced.with_current_hetzner().control_planes, self._restore.time)
 
     def _reboot_if_outdated(self, worker: RunningNode) -> None:
         machine = worker.talos(self._talosctl, self._cluster)

@@ -9,7 +9,11 @@ from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
 from oxide_components.commands.findings.mismatches.workers import PAGE as WORKERS_PAGE
 from oxide_components.commands.report_blocks import Block, Line, Table
-from oxide_components.commands.survey.outdated_workers import Restore, is_refresh_due
+from oxide_components.commands.survey.outdated_workers import (
+    Restore,
+    is_refresh_due,
+    last_restore_number,
+)
 from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
 from oxide_components.commands.volumes.bindings import has_generated_name
 from oxide_components.commands.volumes.comparison import Comparison, claim_of
@@ -73,11 +77,13 @@ def _reboot_plan(comparison: Comparison, restore: Restore) -> Iterator[Line]:
 def unchecked_lines(comparison: Comparison) -> Iterator[Line]:
     """Name what `--after-restore` cannot know."""
     restore = comparison.restore
-    if (
-        restore
-        and restore.is_recorded
-        and not is_refresh_due(comparison.cluster, comparison.hetzner.nodes)
-    ):
+    cluster, servers = comparison.cluster, comparison.hetzner.nodes
+    if last_restore_number(cluster, servers) is None:
+        yield Line(
+            f"Cluster {cluster.name} shows no restore. That is expected only if you have restored "
+            "into a new stack, or with talosctl. Otherwise omit --after-restore."
+        )
+    elif restore and restore.is_recorded and not is_refresh_due(cluster, servers):
         yield Line(
             f"The stack was refreshed after {restore}, which is the last one on record. If you "
             f"have restored etcd again since, record that first ({WORKERS_PAGE})."

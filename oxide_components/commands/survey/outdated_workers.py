@@ -9,17 +9,22 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime
+from datetime import datetime
 from typing import Final
 
 from hcloud.servers import BoundServer
 
+from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
-from oxide_components.provider.bootstrap.restore_label import restore_numbers, restore_time
+from oxide_components.provider.bootstrap.restore_label import (
+    restore_number,
+    restore_numbers,
+    restore_time,
+)
 
 from .cluster import THOROUGH_TIMEOUT
 from .deadlines import TimedTalosctl
@@ -36,7 +41,7 @@ class Restore:
 
     @classmethod
     def unrecorded(cls) -> "Restore":
-        return cls(time=datetime.now(UTC).replace(microsecond=0), is_recorded=False)
+        return cls(time=hetzner_time().replace(microsecond=0), is_recorded=False)
 
     def __str__(self) -> str:
         return (
@@ -60,11 +65,15 @@ class RunningNode:
         return TalosNode(talosctl, self.name, self.address, cluster.control_planes)
 
 
+def last_restore_number(cluster: RecordedCluster, servers: Mapping[str, BoundServer]) -> int | None:
+    gate = next(iter(cluster.results("ApiGate")), {})
+    return restore_number(servers.values(), gate.get("restores"), gate.get("refreshed_restores"))
+
+
 def is_refresh_due(cluster: RecordedCluster, servers: Mapping[str, BoundServer]) -> bool:
     """Return whether etcd was restored since the last refresh."""
     gate = next(iter(cluster.results("ApiGate")), {})
-    numbers = [gate.get("restores") or 0, *restore_numbers(servers.values())]
-    return bool(max(numbers) > (gate.get("refreshed_restores") or 0))
+    return bool(last_restore_number(cluster, servers) != gate.get("refreshed_restores"))
 
 
 def last_restore(
@@ -74,9 +83,7 @@ def last_restore(
     numbers = restore_numbers(servers.values())
     if not restore_time(numbers) and (is_restored or is_refresh_due(cluster, servers)):
         return Restore.unrecorded()
-    # A refresh copies the label into the state, where it outlasts the control planes' servers.
-    numbers += [gate.get("refreshed_restores") or 0 for gate in cluster.results("ApiGate")]
-    restored_at = restore_time(numbers)
+    restored_at = restore_time([last_restore_number(cluster, servers) or 0])
     return Restore(time=restored_at) if restored_at else None
 
 
@@ -128,6 +135,6 @@ def outdated_workers(
 
 
 def has_booted_since(machine: TalosNode, restore: Restore) -> bool:
-    """Use this machine's clock, as the restore did, so that an offset of it has no effect."""
+    """Use Hetzner's clock, as the restore did, which may have run on another machine."""
     uptime = machine.uptime()
-    return datetime.now(UTC) - uptime > restore.time
+    return hetzner_time() - uptime > restore.time

@@ -97,6 +97,11 @@ class Comparison:
     def running_nodes(self) -> list[RunningNode]:
         return list(running_nodes(self.cluster, self.hetzner.nodes, self.kubernetes.nodes))
 
+    @property
+    def control_planes(self) -> list[BoundServer]:
+        names = {endpoint.name for endpoint in self.cluster.control_planes}
+        return [server for name, server in sorted(self.hetzner.nodes.items()) if name in names]
+
     @cached_property
     def node_names(self) -> dict[int, str]:
         """The cluster's nodes by server ID."""

@@ -1,4 +1,4 @@
-"""Runs the comparison for `oxide diagnose` and `oxide recover`. It changes nothing."""
+"""Runs the comparison for `oxide diagnose`, `status` and `recover`. It changes nothing."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -34,13 +34,18 @@ class Mismatches:
 def check_mismatches(survey: Survey) -> Mismatches:
     """Also record in the survey whether the mismatches could be checked."""
     if not can_compare(survey.cluster):
-        return Mismatches(findings=_only_worker_findings(survey))
+        return Mismatches(findings=_worker_findings(survey))
     survey.topics.append(Topic.MISMATCHES)
     try:
         return lasting_mismatches(Comparison.of(survey.cluster, _ready_api(survey)))
     except OxideError as error:
         survey.unknown[Topic.MISMATCHES] = str(error)
         return Mismatches()
+
+
+def brief_findings(survey: Survey) -> list[Finding]:
+    """Return the part that `oxide status` reports. It compares no cluster that has none of it."""
+    return _worker_findings(survey)
 
 
 def lasting_mismatches(comparison: Comparison) -> Mismatches:
@@ -69,7 +74,8 @@ def has_lost_balancers(comparison: Comparison) -> bool:
     return comparison.is_after_restore and any(balancer_findings(comparison))
 
 
-def _only_worker_findings(survey: Survey) -> list[Finding]:
+def _worker_findings(survey: Survey) -> list[Finding]:
+    """Do not wait for the nodes that other findings already report as down or silent."""
     if not (survey.servers and survey.ready_api_servers):
         return []
     restore = last_restore(survey.cluster, survey.servers.by_node)
@@ -77,8 +83,10 @@ def _only_worker_findings(survey: Survey) -> list[Finding]:
         return []
     registered = {node.name for node in survey.nodes if node.observed.node}
     nodes = running_nodes(survey.cluster, survey.servers.by_node, registered)
-    workers = outdated_workers(survey.cluster, nodes, restore)
-    return list(worker_findings(workers.values(), restore, can_reconnect=False))
+    up = {node.name for node in survey.nodes if node.is_ready and not node.observed.talos_error}
+    workers = outdated_workers(survey.cluster, (node for node in nodes if node.name in up), restore)
+    can_reconnect = can_compare(survey.cluster)
+    return list(worker_findings(workers.values(), restore, can_reconnect=can_reconnect))
 
 
 def _ready_api(survey: Survey) -> KubernetesApi:

@@ -11,10 +11,15 @@ from hcloud.server_types import ServerType
 from hcloud.servers import ServersClient
 from hcloud.volumes import BoundVolume
 
+from oxide_components.clients.hetzner import clock as hetzner_clock
+from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
+from oxide_components.engine.run import Run
+from oxide_components.provider.bootstrap import restore_label
+from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY
 from tests.support.fakes.kubernetes.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
 from tests.support.fakes.kubernetes.stored_objects import LEASES, NODES
@@ -132,6 +137,7 @@ def test_a_finished_restore_is_left_alone(demo, reconnect, is_labelled):
         demo.record_restore()
     first = reconnect("--after-restore", typed="yes\n")
     assert ("all workers count as out of date" in _question(first)) != is_labelled
+    assert ("shows no restore" in _question(first)) != is_labelled
     assert (first.code, demo.reboots) == (0, [FIRST, SECOND])
     demo.kubernetes.writes.clear()
 
@@ -157,13 +163,45 @@ def test_no_worker_reboots_if_the_restore_cannot_be_recorded(demo, reconnect):
     assert demo.reboots == []
 
 
-def test_a_restore_in_the_future_reboots_no_worker(demo, reconnect):
-    demo.record_restore(-HOUR)
+@pytest.mark.parametrize("is_refreshed", [True, False])
+def test_a_restore_in_the_future_reboots_no_worker_until_it_is_corrected(
+    demo, shop, reconnect, is_refreshed
+):
+    number = demo.record_restore(-HOUR)
+    if is_refreshed:
+        demo.resource("ApiGate", "api")["outputs"]["refreshed_restores"] = number
 
     result = reconnect("--after-restore", "--yes")
 
     assert (result.code, demo.reboots) == (1, [])
-    assert "clock" in result.errors
+    for id_, key, value in re.findall(r"add-label --overwrite (\d+) (\S+)=(\d+)", result.errors):
+        server = shop.cloud.servers.get_by_id(id_)
+        server.update(labels={**server.labels, key: value})
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [FIRST, SECOND]
+
+
+@pytest.mark.parametrize("minutes", [-5, 5])
+def test_the_local_clock_has_no_effect_on_which_workers_are_outdated(demo, monkeypatch, minutes):
+    def label_restore():
+        first = BootstrapNode(name="demo-cp-1", private_address="", public_address="")
+        run = Run(account=Account().with_environment())
+        props = BootstrapProps(cluster_name="demo", talosconfig="", control_planes=[first], run=run)
+        restore_label.label_restore(props)
+
+    class WrongClock(datetime):
+        @classmethod
+        def now(cls, zone):
+            return datetime.now(zone) + timedelta(minutes=minutes)
+
+    with monkeypatch.context() as other_machine:
+        for module in (restore_label, hetzner_clock):
+            other_machine.setattr(module, "datetime", WrongClock)
+        label_restore()
+    uptimes = {FIRST: timedelta(minutes=2), SECOND: timedelta(0)}
+    monkeypatch.setattr(TalosNode, "uptime", lambda node: uptimes[node.name])
+
+    assert demo.findings().keys() == {FIRST}
 
 
 @pytest.mark.usefixtures("restored")
@@ -348,6 +386,18 @@ def test_a_silent_worker_is_outdated_unless_it_is_newer_than_the_restore(
     demo.machine(SECOND)["refuses"] = True
 
     assert ("may not have booted" in demo.findings()[SECOND]) == is_reported
+
+
+@pytest.mark.usefixtures("restored")
+def test_status_is_unhealthy_until_the_workers_have_booted(demo):
+    demo.boot(FIRST)
+    status = demo.status()
+    (finding,) = status["findings"]
+    assert (status["health"], finding["subject"]) == ("unhealthy", SECOND)
+    assert FLAG in finding["next_step"]
+
+    demo.boot(SECOND)
+    assert demo.status()["findings"] == []
 
 
 def test_diagnose_reports_outdated_workers_in_a_stack_that_cannot_reconnect(demo):
