@@ -299,9 +299,10 @@ def _replace(add: _Add) -> None:
 def _reconnect(add: _Add) -> None:
     reconnect = add(
         "reconnect",
-        "give each PVC its volume again after a restore",
-        "Detaches volumes from the wrong servers, and reserves volumes for the PVCs that the "
-        "snapshot lacks. Never deletes a volume. If the command is interrupted, run it again.",
+        "give a PVC its volume again, after its deletion or a restore",
+        "Gives the named volumes back to their PVCs. After a restore, it also detaches volumes "
+        "from the wrong servers, and reserves volumes for the PVCs that the snapshot lacks. Never "
+        "deletes a volume. If the command is interrupted, run it again.",
         cluster=True,
     )
     reconnect.add_argument(

@@ -40,6 +40,8 @@ class Billing:
     """The monthly price of an IPv4 address, by location."""
     balancer_prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
     """The monthly price of a load balancer, by (type, location)."""
+    gigabyte_price: float = nan
+    """The monthly price of one GB of a volume."""
     api_balancer: float = 0.0
     service_balancers: float = 0.0
     """The monthly cost of all load balancers that the cloud controller has created."""
@@ -92,6 +94,7 @@ def look_up_billing(
         servers=[billed_server(server) for server in servers],
         address_prices=next(map(_monthly, addresses), {}),
         balancer_prices=balancer_prices,
+        gigabyte_price=per_gigabyte,
         api_balancer=price_of(
             balancer
             for balancer in balancers

@@ -7,6 +7,7 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
+from oxide_components.commands.findings.mismatches.released import PAGE as RELEASED_PAGE
 from oxide_components.commands.findings.mismatches.workers import PAGE as WORKERS_PAGE
 from oxide_components.commands.report_blocks import Block, Line, Table
 from oxide_components.commands.survey.outdated_workers import (
@@ -17,7 +18,6 @@ from oxide_components.commands.survey.outdated_workers import (
 from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
 from oxide_components.commands.volumes.bindings import has_generated_name
 from oxide_components.commands.volumes.comparison import Comparison, claim_of
-from oxide_components.commands.volumes.unbound import PAGE as UNBOUND_PAGE
 from oxide_components.commands.volumes.unbound import saved_claim, unbound_volumes
 from oxide_components.common.formats.paths import value_at
 
@@ -159,5 +159,5 @@ def released_lines(comparison: Comparison, replaced_claims: Collection[str]) -> 
             if uid in replaced_claims and uid not in existing:
                 yield Line(
                     f"PVC {claim_of(pv)} no longer uses volume {volume_id} (PV {qualified_name(pv)}). "
-                    f"The volume is billed until you delete it ({UNBOUND_PAGE})."
+                    f"The volume is billed until you delete it ({RELEASED_PAGE})."
                 )

@@ -1,6 +1,7 @@
 """Detects the volumes of Hetzner's driver that have lost their PVC."""
 
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -170,6 +171,21 @@ def unbound_volume(comparison: Comparison, volume: BoundVolume) -> UnboundVolume
 def unbound_volumes(comparison: Comparison) -> list[UnboundVolume]:
     volumes = comparison.hetzner.volumes.values()
     return [entry for volume in volumes if (entry := unbound_volume(comparison, volume))]
+
+
+def is_retained(pv: Manifest) -> bool:
+    """Return whether a PV has outlived its PVC, and stays until somebody deletes it."""
+    is_released = value_at(pv, "status.phase") == "Released"
+    return bool(is_released and pv["spec"]["persistentVolumeReclaimPolicy"] == "Retain")
+
+
+def released_volumes(comparison: Comparison) -> Iterator[tuple[UnboundVolume, Manifest]]:
+    """Yield the cluster's volumes whose only PV is retained, and that are not wanted again."""
+    for volume_id, volume in comparison.hetzner.volumes.items():
+        match comparison.kubernetes.pvs.get(volume_id):
+            case [pv] if is_retained(pv) and _is_own(comparison, volume):
+                if not _may_be_wanted_again(comparison, volume):
+                    yield UnboundVolume(comparison, volume, pv), pv
 
 
 def unattributed_volumes(comparison: Comparison) -> list[str]:

@@ -1,24 +1,31 @@
 """Runs the comparison for `oxide diagnose`, `status` and `recover`. It changes nothing."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
+from oxide_components.clients.hetzner.billing import Billing
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.survey.deadlines import TimedApi
+from oxide_components.commands.survey.inventory import PVS
 from oxide_components.commands.survey.outdated_workers import (
     last_restore,
     outdated_workers,
     running_nodes,
 )
 from oxide_components.commands.volumes.comparison import Comparison, can_compare
-from oxide_components.commands.volumes.unbound import unattributed_volumes, unbound_volumes
+from oxide_components.commands.volumes.unbound import (
+    is_retained,
+    unattributed_volumes,
+    unbound_volumes,
+)
 from oxide_components.errors import OxideError
 
 from .attachments import attachment_findings
 from .balancers import balancer_findings
 from .claims import claim_findings
+from .released import released_findings
 from .workers import worker_findings
 
 
@@ -37,7 +44,10 @@ def check_mismatches(survey: Survey) -> Mismatches:
         return Mismatches(findings=_worker_findings(survey))
     survey.topics.append(Topic.MISMATCHES)
     try:
-        return lasting_mismatches(Comparison.of(survey.cluster, _ready_api(survey)))
+        comparison = Comparison.of(survey.cluster, _ready_api(survey))
+        mismatches = lasting_mismatches(comparison)
+        released = released_findings(comparison, _billing(survey))
+        return replace(mismatches, findings=[*mismatches.findings, *released])
     except OxideError as error:
         survey.unknown[Topic.MISMATCHES] = str(error)
         return Mismatches()
@@ -45,7 +55,16 @@ def check_mismatches(survey: Survey) -> Mismatches:
 
 def brief_findings(survey: Survey) -> list[Finding]:
     """Return the part that `oxide status` reports. It compares no cluster that has none of it."""
-    return _worker_findings(survey)
+    findings = _worker_findings(survey)
+    if not (can_compare(survey.cluster) and _billing(survey) and survey.ready_api_servers):
+        return findings
+    try:
+        api = _ready_api(survey)
+        if any(map(is_retained, api.items(PVS))):
+            findings += released_findings(Comparison.of(survey.cluster, api), _billing(survey))
+    except OxideError as error:
+        survey.unknown[Topic.PRICES] = f"released volumes: {error}"
+    return findings
 
 
 def lasting_mismatches(comparison: Comparison) -> Mismatches:
@@ -87,6 +106,10 @@ def _worker_findings(survey: Survey) -> list[Finding]:
     workers = outdated_workers(survey.cluster, (node for node in nodes if node.name in up), restore)
     can_reconnect = can_compare(survey.cluster)
     return list(worker_findings(workers.values(), restore, can_reconnect=can_reconnect))
+
+
+def _billing(survey: Survey) -> Billing | None:
+    return survey.catalogue.billing if survey.catalogue else None
 
 
 def _ready_api(survey: Survey) -> KubernetesApi:

@@ -6,7 +6,7 @@ import pytest
 from hcloud.load_balancers import LoadBalancerTarget
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
-from tests.support.fakes.kubernetes.shop import DRIVER, FIRST, NAME, PVS, SECOND, Shop
+from tests.support.fakes.kubernetes.shop import DRIVER, FIRST, NAME, SECOND, Shop
 
 UNLABELLED = {"cluster": None, "network": None}
 
@@ -42,7 +42,7 @@ def test_status_does_not_compare(demo, shop):
     demo.kubernetes.before_request = lambda _, path: paths.append(path)
 
     assert demo.status()["findings"] == []
-    assert PVS not in paths
+    assert ATTACHMENTS not in paths
 
 
 @pytest.mark.parametrize(("holder", "attached"), [(SECOND, True), (SECOND, False), (None, True)])
@@ -178,7 +178,6 @@ def test_volumes_with_another_owner_or_purpose_are_silent(demo, shop):
     shop.volume("namesake", network="1")
     shop.volume("unlabelled", **{"pvc-name": None})
     shop.volume("mounted", on=shop.foreign_server().name)
-    shop.pv(shop.volume("retained"), "Released", "Retain")
     demo.record("hcloud:index/volume:Volume", "imported")
     demo.resources[-1]["id"] = str(shop.volume("imported").id)
     shop.volume("being-created")

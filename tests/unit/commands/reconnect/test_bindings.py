@@ -407,3 +407,21 @@ def test_an_exchange_names_what_keeps_the_pvc(demo, shop, reconnect, holder, cau
     assert result.code == 1
     assert f"PVC shop/db is terminating, and waits for {cause}" in " ".join(result.output.split())
     assert "no longer uses" not in result.output
+
+
+@pytest.mark.parametrize("claim", ["missing", "pending", "bound"])
+def test_a_released_volume_goes_back_to_its_pvc_only_if_it_is_named(demo, shop, reconnect, claim):
+    volume = shop.volume()
+    shop.pv(volume, "Released", "Retain")
+    if claim == "pending":
+        shop.claim("new")
+    elif claim == "bound":
+        shop.bound_volume("new")
+    assert (reconnect("--yes").code, demo.kubernetes.writes) == (0, [])
+
+    assert reconnect("--yes", volume.id).code == 0
+
+    if claim == "missing":
+        assert _spec(demo)["claimRef"] == {"namespace": "shop", "name": "db"}
+    else:
+        assert _bound_pv(demo) == volume.name
