@@ -17,6 +17,7 @@ from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.commands.terminal import print_report
 from oxide_components.commands.volumes.comparison import Assumptions, Comparison, can_compare
+from oxide_components.commands.volumes.losses import settle_restore
 from oxide_components.commands.volumes.unbound import unbound_volumes
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
@@ -88,6 +89,7 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
             result = (
                 _await_workers(api, comparison) if request.after_restore else _Result(comparison)
             )
+        settle_restore(result.comparison, api)
         return _report(pulumi, result, replaced_claims=exchanged_claims(comparison, bindings))
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command}`") from None

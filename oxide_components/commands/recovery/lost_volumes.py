@@ -5,11 +5,11 @@ from contextlib import suppress
 from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.commands.findings.mismatches.check import has_lost_balancers, has_lost_volumes
 from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.volumes.comparison import Comparison, can_compare
+from oxide_components.commands.volumes.losses import lost_volumes, unsettled_restore
 from oxide_components.errors import OxideError
 
 
@@ -21,8 +21,9 @@ def reconnect_commands(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> list
     clusters = recorded_clusters(pulumi)
     for cluster in filter(can_compare, clusters):
         with suppress(OxideError):
-            comparison = Comparison.of(cluster, KubernetesApi(cluster.outputs["kubeconfig"]))
-            if has_lost_volumes(comparison) or has_lost_balancers(comparison):
+            api = KubernetesApi(cluster.outputs["kubeconfig"])
+            comparison = Comparison.of(cluster, api)
+            if lost_volumes(comparison) or unsettled_restore(comparison, api):
                 selected = cluster.name if len(clusters) > 1 else None
                 commands.append(cluster.advice(f"`{comparison.command}`", selected))
     return commands

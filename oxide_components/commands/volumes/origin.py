@@ -10,6 +10,7 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
+from oxide_components.provider.bootstrap.lost_objects import labelled_claim
 
 from .comparison import Comparison
 
@@ -18,10 +19,6 @@ _SHORTEST_SHORTENED: Final = 61
 """The driver also removes the dashes with which the end of a name begins."""
 
 _ORDINAL: Final = re.compile(r"-\d+$")
-
-
-def labelled_claim(volume: BoundVolume) -> str:
-    return f"{volume.labels['pvc-namespace']}/{volume.labels['pvc-name']}"
 
 
 def claim_uid(volume: BoundVolume) -> str:

@@ -10,20 +10,22 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.survey.inventory import Manifest
-from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.common.formats.quantities import gibibytes
-from oxide_components.provider.teardown.verify_objects import is_test_volume
+from oxide_components.provider.bootstrap.lost_objects import (
+    is_of_cluster,
+    is_of_driver,
+    labelled_claim,
+    names_cluster,
+)
 
 from .comparison import Comparison, claim_of
-from .origin import claim_name, claim_spec, claim_uid, labelled_claim
+from .origin import claim_name, claim_spec, claim_uid
 
 PAGE: Final = "docs/restore.md#a-volume-has-lost-its-pvc"
 
 EXCHANGE: Final = "oxide/replaced-pvc"
 """The annotation of a PV that holds a copy of its PVC while `oxide reconnect` recreates that."""
-
-_DRIVER_LABELS: Final = frozenset({"pv-name", "pvc-name", "pvc-namespace"})
 
 
 @dataclass(frozen=True)
@@ -139,7 +141,7 @@ class UnboundVolume:
     def rivals(self) -> list["UnboundVolume"]:
         """Return the other volumes that could have the PVC's data."""
         label = labelled_claim(self.volume)
-        volumes = filter(_is_of_driver, self.comparison.hetzner.volumes.values())
+        volumes = filter(is_of_driver, self.comparison.hetzner.volumes.values())
         others = [entry for entry in volumes if entry.id != self.volume.id]
         reserved = self.comparison.kubernetes.pvs
         namesakes = [
@@ -198,7 +200,7 @@ def unattributed_volumes(comparison: Comparison) -> list[str]:
     return [
         volume_id
         for volume_id, volume in comparison.hetzner.volumes.items()
-        if _is_of_driver(volume) and not _names_cluster(volume)
+        if is_of_driver(volume) and not names_cluster(volume)
         if volume.server is None and volume_id not in known
     ]
 
@@ -225,32 +227,19 @@ def _may_be_wanted_again(comparison: Comparison, volume: BoundVolume) -> bool:
     return False
 
 
-def _is_of_driver(volume: BoundVolume) -> bool:
-    return volume.labels.keys() >= _DRIVER_LABELS and not is_test_volume(volume)
-
-
-def _names_cluster(volume: BoundVolume) -> bool:
-    """Only Oxide's driver adds the network's ID. A user's own can also add a label `cluster`."""
-    return LABEL_CLUSTER in volume.labels and volume.labels.get(LABEL_NETWORK, "").isdigit()
-
-
 def _is_own(comparison: Comparison, volume: BoundVolume) -> bool:
     """Return whether the cluster's driver has created the volume, and it has no other use now."""
     volume_id = str(volume.id)
     is_declared = volume_id in comparison.state.volume_ids or volume_id in comparison.state.pvs
-    if is_declared or not _is_of_driver(volume):
+    if is_declared or not is_of_driver(volume):
         return False
     if comparison.is_used_elsewhere(volume) or comparison.is_data_disk(volume):
         return False
-    if not _names_cluster(volume):
-        has_pv = volume_id in comparison.kubernetes.pvs
-        return (
-            has_pv
-            or volume_id in comparison.assumptions.wanted_volumes
-            or comparison.is_on_a_node(volume)
-        )
-    owner = {LABEL_CLUSTER: comparison.cluster.name, LABEL_NETWORK: comparison.network.network_id}
-    return owner.items() <= volume.labels.items()
+    is_named = volume_id in comparison.assumptions.wanted_volumes
+    if not names_cluster(volume) and (is_named or volume_id in comparison.kubernetes.pvs):
+        return True
+    networks = [comparison.network.network_id]
+    return is_of_cluster(volume, comparison.cluster.name, networks, comparison.node_names)
 
 
 def _creation_time(volume: BoundVolume) -> str:

@@ -68,6 +68,8 @@ LABEL_KUBERNETES_ATTEMPT: Final = "oxide/kubernetes-upgrade"
 """The Hetzner label on control plane servers that holds the version of an unfinished upgrade."""
 LABEL_RESTORE: Final = "oxide/restored-at"
 """The Hetzner label on control plane servers that holds the time of the last restore of etcd."""
+LABEL_RECONNECTED: Final = "oxide/reconnected"
+"""The Hetzner label on control plane servers that holds the restore that `reconnect` settled."""
 LABEL_NETWORK: Final = "network"
 """
 The Hetzner label on volumes that holds the ID of the cluster's network. The cluster's name is not

@@ -34,6 +34,8 @@ class ApiGateProps(Properties):
     """Only 0.12.0 set it: the number of updates with `restore_from`."""
     refreshed_restores: int | None = None
     """See `KnowsReleases`. It lags, because pods roll out only after the workers' reboot."""
+    has_unsettled_restore: bool | None = None
+    """Whether a refresh found `lost_objects`. It has dropped their PVCs and Services as well."""
 
     @property
     def id(self) -> str:

@@ -7,16 +7,16 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME, SERVICE_LABEL
+from oxide_components.provider.bootstrap.lost_objects import without_service
 from oxide_components.provider.teardown.verify_objects import is_test_balancer
 
 _PAGE: Final = "docs/restore.md#a-load-balancer-has-lost-its-service"
 
 
 def balancer_findings(comparison: Comparison) -> Iterator[Finding]:
-    for balancer in _without_service(comparison):
+    for balancer in _lost_balancers(comparison):
         original = comparison.state.services.get(balancer.labels[SERVICE_LABEL])
         service = f"Service {qualified_name(original)}" if original else "Service"
         ports = ", ".join(map(str, sorted(_ports(balancer)))) or "none"
@@ -29,26 +29,14 @@ def balancer_findings(comparison: Comparison) -> Iterator[Finding]:
         yield Finding(f"load balancer {balancer.id}", problem, step, Severity.WARNING)
 
 
-def _without_service(comparison: Comparison) -> Iterator[BoundLoadBalancer]:
-    services = comparison.kubernetes.services
-    uids = {service["metadata"]["uid"] for service in services}
-    # Up to version 1.35, the controller keeps the old UID on a load balancer that it finds by name.
-    served = {balancer.labels[SERVICE_LABEL] for balancer in comparison.hetzner.balancers}
-    names = {_wanted_name(entry) for entry in services if entry["metadata"]["uid"] not in served}
+def _lost_balancers(comparison: Comparison) -> Iterator[BoundLoadBalancer]:
     other_servers = comparison.hetzner.servers.keys() - comparison.node_names.keys()
     network = comparison.network
-    for balancer in comparison.hetzner.balancers:
-        if balancer.labels[SERVICE_LABEL] in uids or balancer.name in names:
-            continue
+    for balancer in without_service(comparison.hetzner.balancers, comparison.kubernetes.services):
         is_test = is_test_balancer(balancer, network.cluster_name, network.network_id)
         is_managed = is_test or str(balancer.id) in comparison.state.balancer_ids
         if network.is_of_service(balancer, other_servers) and not is_managed:
             yield balancer
-
-
-def _wanted_name(service: Manifest) -> str | None:
-    annotations: dict[str, str] = service["metadata"].get("annotations") or {}
-    return annotations.get(BALANCER_NAME)
 
 
 def _ports(balancer: BoundLoadBalancer) -> set[int]:

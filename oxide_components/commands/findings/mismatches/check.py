@@ -1,4 +1,4 @@
-"""Runs the comparison for `oxide diagnose`, `status` and `recover`. It changes nothing."""
+"""Runs the comparison for `oxide diagnose`, `status` and `reconnect`. It changes nothing."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -15,10 +15,10 @@ from oxide_components.commands.survey.outdated_workers import (
     running_nodes,
 )
 from oxide_components.commands.volumes.comparison import Comparison, can_compare
+from oxide_components.commands.volumes.losses import lost_volumes
 from oxide_components.commands.volumes.unbound import (
     is_retained,
     unattributed_volumes,
-    unbound_volumes,
 )
 from oxide_components.errors import OxideError
 
@@ -74,23 +74,12 @@ def lasting_mismatches(comparison: Comparison) -> Mismatches:
         comparison = comparison.with_current_hetzner()
     current = _findings(comparison)
     is_outdated = any(not worker.error for worker in comparison.outdated_workers.values())
-    is_due = is_outdated or (suspects and has_lost_volumes(comparison))
+    is_due = is_outdated or (suspects and lost_volumes(comparison))
     return Mismatches(
         findings=[finding for finding in current if (finding.subject, finding.problem) in suspects],
         before_refresh=comparison.command if is_due else None,
         unattributed=unattributed_volumes(comparison),
     )
-
-
-def has_lost_volumes(comparison: Comparison) -> bool:
-    """Return whether a missing PVC would be created with an empty volume instead of its own."""
-    lost = (entry for entry in unbound_volumes(comparison) if not entry.other_pv)
-    return any(entry.is_needed and not entry.is_reserved for entry in lost)
-
-
-def has_lost_balancers(comparison: Comparison) -> bool:
-    """Return whether a Service that a restore has lost would be created with a new IP address."""
-    return comparison.is_after_restore and any(balancer_findings(comparison))
 
 
 def _worker_findings(survey: Survey) -> list[Finding]:

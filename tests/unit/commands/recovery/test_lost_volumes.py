@@ -11,12 +11,15 @@ from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from tests.support.fakes.kubernetes.shop import FIRST, Shop
 
 
-@pytest.mark.parametrize("situation", ["lost", "reserved", "kept", "unknown"])
+@pytest.mark.parametrize("situation", ["lost", "reserved", "kept", "released", "unknown"])
 def test_only_a_lost_volume_limits_the_refresh(demo, monkeypatch, capsys, situation):
     shop = Shop(demo)
-    volume = shop.volume(on=None if situation == "kept" else FIRST)
+    volume = shop.volume(on=None if situation in ("kept", "released") else FIRST)
     if situation == "reserved":
         shop.pv(volume, "Available")
+    if situation == "released":
+        shop.pv(volume, "Released", "Retain")
+        demo.record_restore()
     if situation == "unknown":
         demo.fault(
             kind="error", method="GET", path="/volumes", status=404, code="not_found", count=0
@@ -37,7 +40,9 @@ def test_only_a_lost_volume_limits_the_refresh(demo, monkeypatch, capsys, situat
 
 @pytest.mark.parametrize("is_restored", [True, False])
 def test_a_lost_load_balancer_limits_the_refresh_only_after_a_restore(demo, is_restored):
-    Shop(demo).balancer()
+    shop = Shop(demo)
+    shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
+    shop.balancer()
     if is_restored:
         demo.record_restore()
     demo.status()

@@ -1,0 +1,161 @@
+"""After a restore and a refresh, updates stop until `oxide reconnect` has settled what is lost."""
+
+from datetime import timedelta
+
+import pytest
+from hcloud.load_balancers import LoadBalancerTarget
+
+from oxide_components.clients.hetzner.account import Account
+from oxide_components.provider.bootstrap.api_gate import ApiGate
+from tests.support.fakes.kubernetes.shop import FIRST, NAME, SECOND
+from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from tests.support.fakes.pulumi.engine import Engine, FailedError
+
+STOP = "oxide reconnect --after-restore"
+
+
+class Updates:
+    """Pulumi's runs for the gate of a cluster that has just been restored."""
+
+    def __init__(self, demo):
+        self._inputs = {"cluster_name": "demo", "kubeconfig": demo.outputs["kubeconfig"]}
+        self.gate = Engine(ApiGate)
+        self.gate.up(self._inputs)
+
+    def refusal(self, *, refresh=True):
+        if refresh:
+            self.gate.refresh()
+        try:
+            self.gate.up(self._inputs)
+        except FailedError as error:
+            return str(error)
+        return ""
+
+
+@pytest.fixture
+def updates(demo, shop, monkeypatch):
+    monkeypatch.setattr(this_run(), "account", Account().with_environment())
+    shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
+    updates = Updates(demo)
+    demo.record_restore()
+    demo.boot(FIRST, SECOND)
+    return updates
+
+
+def test_updates_stop_from_the_first_refresh_until_the_volume_is_reserved(shop, updates, reconnect):
+    volume = shop.volume()
+    assert updates.refusal(refresh=False) == ""
+
+    assert f"volume {volume.id} of PVC shop/db" in updates.refusal()
+    assert STOP in updates.refusal(refresh=False)
+    assert "refreshed_restores" not in updates.gate.outputs
+
+    assert reconnect("--after-restore", typed="plain\nyes\n").code == 0
+    assert updates.refusal(refresh=False) == updates.refusal() == ""
+    assert "refreshed_restores" in updates.gate.outputs
+
+
+@pytest.mark.parametrize(("arguments", "typed"), [(["--yes"], ""), ([], "plain\nno\n")])
+def test_a_volume_that_reconnect_has_left_keeps_the_stop(
+    shop, updates, reconnect, arguments, typed
+):
+    shop.volume()
+    shop.balancer()
+
+    assert reconnect("--after-restore", *arguments, typed=typed).code == 1
+    assert STOP in updates.refusal()
+
+
+def test_a_volume_that_is_given_up_ends_the_stop(shop, updates):
+    volume = shop.volume()
+    assert "`hcloud volume remove-label ID pvc-name`" in updates.refusal()
+
+    del volume.labels["pvc-name"]
+    volume.update(labels=volume.labels)
+
+    assert updates.refusal(refresh=False) == ""
+
+
+@pytest.mark.parametrize("lost", ["Service", "StorageClass", "name"])
+def test_what_needs_an_update_stops_it_only_until_reconnect_has_listed_it(
+    demo, shop, updates, reconnect, lost
+):
+    if lost == "Service":
+        shop.balancer()
+    elif lost == "name":
+        shop.volume(**{"pvc-name": "x" * 63})
+    else:
+        shop.volume()
+        for name in ("plain", "encrypted"):
+            del demo.kubernetes.objects[f"/apis/storage.k8s.io/v1/storageclasses/{name}"]
+    assert STOP in updates.refusal()
+
+    assert reconnect("--after-restore", "--yes").code == 1
+    assert updates.refusal() == ""
+
+
+def test_an_earlier_settlement_does_not_cover_the_next_restore(demo, shop, updates, reconnect):
+    shop.balancer()
+    reconnect("--after-restore", "--yes")
+    assert updates.refusal() == ""
+
+    demo.record_restore(timedelta(minutes=-1))
+
+    assert STOP in updates.refusal()
+
+
+def test_a_released_volume_stops_updates_only_if_it_was_in_use_again(shop, updates):
+    shop.pv(shop.volume("kept", **{"pvc-name": "kept"}), "Released", "Retain", claim="kept")
+    reused = shop.volume(on=FIRST)
+    shop.pv(reused, "Released", "Retain")
+
+    assert f"objects: volume {reused.id} of PVC shop/db." in updates.refusal()
+
+
+def test_objects_that_are_not_lost_stop_no_update(demo, shop, updates):
+    shop.bound_volume(on=FIRST)
+    shop.volume("predecessor")
+    shop.pv(shop.volume("kept", **{"pvc-name": "kept"}), "Released", "Retain", claim="kept")
+    for uid, labels in {
+        "neighbour": {"cluster": "staging"},
+        "namesake": {"network": "1"},
+        "unlabelled": {"cluster": None, "network": None},
+    }.items():
+        shop.volume(uid, **labels, **{"pvc-name": uid})
+    shop.volume("test", **{"pvc-namespace": "oxide-verify", "pvc-name": "oxide-verify"})
+    shop.balancer("site")
+    shop.service("site")
+    shop.balancer("adopted")
+    shop.service("new", **{NAME: "adopted"})
+    shop.balancer("elsewhere", network=None)
+    shop.balancer("shared", targets=[LoadBalancerTarget("server", shop.foreign_server())])
+
+    assert updates.refusal() == ""
+
+
+def test_after_a_finished_restore_a_kept_volume_stops_nothing_and_costs_no_request(
+    demo, shop, updates
+):
+    assert updates.refusal() == ""
+    shop.volume()
+    assert updates.refusal() == ""
+    requests = demo.requests()
+
+    assert (updates.refusal(refresh=False), demo.requests()) == ("", requests)
+
+
+def test_the_stop_lets_an_update_repair_the_api_and_returns_with_it(demo, shop, updates):
+    shop.volume()
+    assert STOP in updates.refusal()
+
+    demo.close_firewall()
+    assert updates.refusal() == ""
+    demo.kubernetes.unreachable.clear()
+
+    assert STOP in updates.refusal(refresh=False)
+
+
+def test_a_failed_listing_does_not_count_as_nothing_lost(demo, updates):
+    demo.fault(kind="error", method="GET", path="/volumes", status=404, code="not_found", count=0)
+
+    assert "could not check" in updates.refusal()
