@@ -9,6 +9,7 @@ from typing import Any
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import is_for_cluster, with_server
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
@@ -16,7 +17,10 @@ from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.recorded_state import recorded_state
 from oxide_components.engine.scope import Scope
+from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.fail_over import first_ready
+
+from .guards.unsettled_restore import unless_unsettled
 
 
 @dataclass(kw_only=True)
@@ -33,6 +37,8 @@ class Applications:
     scope: Scope
     kubeconfig: pulumi.Output[str]
     has_checked_address: pulumi.Output[bool] | None
+    gate: ApiGate
+    account: Account
     identity: pulumi.Resource
     updates: Sequence[pulumi.Resource]
     """The last resources that can restart an API server."""
@@ -41,8 +47,15 @@ class Applications:
 
     def options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(
-            provider=self._provider, depends_on=[self.last], deleted_with=self.identity
+            provider=self._provider,
+            depends_on=[self.last],
+            deleted_with=self.identity,
+            hooks=self._hooks,
         )
+
+    @cached_property
+    def _hooks(self) -> pulumi.ResourceHookBinding:
+        return unless_unsettled(self.gate, self.cluster_name, self.kubeconfig, self.account)
 
     @cached_property
     def _provider(self) -> Any:

@@ -61,6 +61,8 @@ def offer_to_applications(
         scope=cluster.scope,
         kubeconfig=plane.provider_kubeconfig,
         has_checked_address=plane.has_checked_address,
+        gate=plane.gate,
+        account=cluster.account,
         identity=cluster.identity,
         updates=updates,
         last=last,

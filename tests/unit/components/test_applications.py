@@ -40,6 +40,16 @@ def test_objects_wait_for_the_whole_cluster_and_are_deleted_with_it(declare, pre
     assert stack.warnings == []
 
 
+@pytest.mark.parametrize("declare", [_cluster, compose])
+def test_the_creation_of_objects_checks_for_an_unsettled_restore(declare):
+    def program():
+        (hook,) = declare().kubernetes_options.hooks.before_create
+        assert hook.name.endswith("-unless-unsettled")
+        assert hook.opts.on_dry_run
+
+    testing.run(program)
+
+
 def test_the_provider_uses_the_ready_control_plane_instead_of_the_hostname():
     ready = "https://192.0.2.2:6443"
 

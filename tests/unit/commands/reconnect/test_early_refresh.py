@@ -2,10 +2,14 @@
 
 from datetime import timedelta
 
+import pulumi
 import pytest
 from hcloud.load_balancers import LoadBalancerTarget
 
+from oxide_components import testing
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.components.guards import unsettled_restore
+from oxide_components.components.guards.unsettled_restore import unless_unsettled
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from tests.support.fakes.kubernetes.shop import FIRST, NAME, SECOND
 from tests.support.fakes.pulumi.dict_life_cycle import this_run
@@ -159,3 +163,31 @@ def test_a_failed_listing_does_not_count_as_nothing_lost(demo, updates):
     demo.fault(kind="error", method="GET", path="/volumes", status=404, code="not_found", count=0)
 
     assert "could not check" in updates.refusal()
+
+
+@pytest.mark.usefixtures("updates")
+@pytest.mark.parametrize("situation", ["lost", "refreshed", "new cluster", "Hetzner is down"])
+def test_an_update_that_skips_the_gate_creates_no_application(demo, shop, monkeypatch, situation):
+    def program():
+        refreshed = demo.record_restore() if situation == "refreshed" else None
+        gate = pulumi.ComponentResource("test:index:Gate", "gate")
+        gate.refreshed_restores = pulumi.Output.from_input(refreshed)
+        text = None if situation == "new cluster" else demo.outputs["kubeconfig"]
+        hooks = unless_unsettled(gate, "demo", pulumi.Output.from_input(text), Account())
+        pulumi.export("refusal", pulumi.Output.from_input(refusal(*hooks.before_create)))
+
+    async def refusal(hook):
+        try:
+            await hook.callback(None)
+        except pulumi.RunError as error:
+            return str(error)
+        return ""
+
+    shop.volume()
+    if situation == "Hetzner is down":
+        demo.fault(kind="error", path="/servers", status=403, code="forbidden", count=0)
+    monkeypatch.setattr(unsettled_restore, "is_offline", lambda: False)
+
+    text = testing.run(program).outputs["refusal"]
+
+    assert STOP in text if situation == "lost" else text == ""
