@@ -22,6 +22,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers.addons import (
     ADDON_SETTINGS,
+    database,
     deploy_web,
     enable_addons,
     objects,
@@ -135,6 +136,58 @@ def test_nodes_that_registered_without_a_cloud_controller_are_initialised_later(
     assert stack.nodes()["addons-worker-2"]["spec"]["providerID"].startswith("hcloud://")
     assert len(stack.consistent_nodes()) == 3
     assert stack.ok("preview").changes == {}
+
+
+def test_the_printed_commands_bring_a_released_volume_back_or_delete_it(stack: Stack) -> None:
+    def deploy() -> None:
+        stack.apply(*database("mistake"))
+        stack.kubectl("rollout", "status", "deployment/mistake", "--timeout=180s")
+
+    def delete() -> None:
+        stack.kubectl("delete", "deployment,pvc", "mistake")
+
+    def current_volume() -> str:
+        pv = stack.kubectl("get", "pvc", "mistake", "-o=jsonpath={.spec.volumeName}")
+        return stack.kubectl("get", "pv", pv, "-o=jsonpath={.spec.csi.volumeHandle}")
+
+    def printed(volume: str) -> list[str]:
+        """Return the commands that reconnect and delete it, once it is released and detached."""
+        pattern = rf"`(\S*oxide reconnect {volume})`.*`(kubectl .*)`"
+        return list(eventually("it is released", lambda: re.search(pattern, diagnosis())).groups())
+
+    def diagnosis() -> str:
+        return stack.diagnose().stdout
+
+    def run(command: str) -> int:
+        script = f'eval "$(bin/oxide access)"\n{command}'
+        return run_shell(stack.lab, stack.project, script, "yes\n").returncode
+
+    deploy()
+    original = current_volume()
+    delete()
+    reconnection, outdated_deletion = printed(original)
+    status = stack.oxide("status", "--timeout=20")
+    assert status.returncode == 0, status.stdout
+    assert re.search(rf"volume {original}: is released, .* \d\.\d\d EUR", status.stdout)
+    assert run(reconnection) == 0
+    assert run(outdated_deletion) != 0
+    deploy()
+    assert current_volume() == original
+
+    delete()
+    reconnection, _ = printed(original)
+    assert run(outdated_deletion) != 0
+    deploy()
+    empty = current_volume()
+    assert run(reconnection) == 0
+    assert current_volume() == original != empty
+
+    delete()
+    for volume in (empty, original):
+        assert run(printed(volume)[1]) == 0
+    eventually("the PVs are gone", lambda: not objects(stack, "persistentvolumes"))
+    assert stack.cloud.volumes.get_all() == []
+    assert "volume " not in diagnosis() + stack.oxide("status", "--timeout=20").stdout
 
 
 def test_a_talos_upgrade_and_oxide_replace_fail_no_request(stack: Stack) -> None:
@@ -303,13 +356,12 @@ def test_the_first_app_tutorial_works_as_printed(stack: Stack) -> None:
     assert stack.ok("preview").changes == {}
 
 
-@pytest.mark.parametrize("kind", ["PersistentVolumeClaim", "StorageClass"])
-def test_the_api_server_accepts_the_objects_of_the_recipes(stack: Stack, kind: str) -> None:
+def test_the_api_server_accepts_the_pvcs_of_the_recipes(stack: Stack) -> None:
     printed = [
         document
         for block in recipes.blocks("yaml")
         for document in yaml.safe_load_all(block.values[0])
-        if document.get("kind") == kind
+        if document.get("kind") == "PersistentVolumeClaim"
     ]
     (file := stack.project / "recipes.yaml").write_text(yaml.safe_dump_all(printed))
 

@@ -67,6 +67,24 @@ def deploy_web(stack: Stack, *, balancer: bool = True, volume: bool = True) -> N
         )
 
 
+def database(name: str) -> list[dict[str, Any]]:
+    """A PVC of the default StorageClass, and a Deployment that uses it."""
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
+    pod = {
+        "containers": [{"name": "db", "image": "db"}],
+        "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}],
+        "terminationGracePeriodSeconds": 1,
+    }
+    labels = {"app": name}
+    template = {"metadata": {"labels": labels}, "spec": pod}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    metadata = {"name": name}
+    return [
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim},
+        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec},
+    ]
+
+
 def enable_addons(stack: Stack, *names: str) -> None:
     """Enable these add-ons."""
     for name in names:
