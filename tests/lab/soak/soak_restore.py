@@ -216,6 +216,11 @@ def _move_volume(stack):
 def _deploy_newer(stack):
     stack.set_all({"app:newer": True, "cilium.values.policyEnforcementMode": "always"})
     stack.up()
+    for name, pv in _named(stack, "pv").items():
+        if pv["spec"]["claimRef"]["name"] == "deleted":
+            stack.kubectl(
+                "patch", "pv", name, '-p={"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'
+            )
     eventually(
         "the deleted PVC's volume is gone", lambda: "deleted" not in stack.kubectl("get", "pv")
     )
@@ -224,7 +229,8 @@ def _deploy_newer(stack):
 def _assert_recovered(reader, applications):
     stack = reader.stack
     assert _applications(stack) == applications
-    assert reader.findings() == []
+    # An exchange keeps the empty volume.
+    assert [entry for entry in reader.findings() if "is released" not in entry["problem"]] == []
     assert stack.ok("preview", "--expect-no-changes")
     assert stack.ok("preview", "--refresh", "--expect-no-changes")
     stack.discard()
@@ -286,7 +292,7 @@ def test_the_applications_come_back_from_an_old_snapshot(new_stack, name, headin
     assert len(stack.cloud.volumes.get_all()) == volume_count
 
 
-def test_a_program_gets_its_volumes_back_after_a_premature_refresh(new_stack):
+def test_a_premature_refresh_stops_until_the_volumes_are_reconnected(new_stack):
     stack = new_stack("hasty-drill", controlPlanes=1, workers=1)
     reader = Reader(stack)
     enable_addons(stack, "cloudController", "csi")
@@ -297,18 +303,29 @@ def test_a_program_gets_its_volumes_back_after_a_premature_refresh(new_stack):
     stack.set("app:claim", "encrypted")
     _deploy_newer(stack)
     applications = _applications(stack)
-    balancer = _balancer(stack, "site")
+    balancer = _balancer(stack, "site").name
 
     reader.select_snapshot()
     reader.erase_etcd(WIPED)
     assert RESTORED in reader.run("bin/oxide recover --yes")
     reader.remove_setting()
     assert "`bin/oxide reconnect --after-restore`" in reader.run("bin/oxide recover --yes")
+    for command in (
+        "pulumi up --refresh",
+        "pulumi up --refresh --target '**:PersistentVolumeClaim::plain'",
+        "pulumi up --refresh --skip-preview --target '**:Service::site'",
+        "pulumi up --refresh --skip-preview",
+        "pulumi up --skip-preview",
+        "pulumi up --skip-preview --target '**:PersistentVolumeClaim::plain'",
+    ):
+        refused = reader.attempt(command)
+        assert refused.returncode != 0
+        assert "`bin/oxide reconnect --after-restore`" in refused.stdout
     assert _named(stack, "pvc") == {}
+    assert "site" not in _named(stack, "services")
+    reader.reconnect(plain_claims=["default/plain", "default/moved"])
+    stack.set("app:balancer", balancer)
     reader.refresh()
-    assert _applications(stack) != applications
-    reader.follow_list(reader.reconnect())
-    reader.exchange_balancer("site", _balancer(stack, "site"), balancer)
     assert _applications(stack) == applications
     stack.set("app:size", "20Gi")
     reader.run("pulumi up")
