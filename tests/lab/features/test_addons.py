@@ -116,6 +116,11 @@ def test_add_ons_are_disabled_only_when_nothing_needs_them(stack: Stack) -> None
 
     stack.kubectl("delete", "-f", str(stack.project / "web.yaml"), "--grace-period=1")
     eventually("the load balancer is gone", lambda: not stack.cloud.load_balancers.get_all())
+    deletion = eventually(
+        "the volume is released",
+        lambda: re.search("run `kubectl patch pv .*", stack.diagnose().stdout),
+    )
+    run_printed_command(stack, deletion[0])
     eventually("the volume is gone", lambda: not stack.cloud.volumes.get_all())
     eventually(
         "nothing of it is left in Kubernetes", lambda: not objects(stack, "persistentvolumes")
