@@ -18,7 +18,7 @@ import pyrage
 import pytest
 
 from oxide_components.settings.etcd_snapshots import is_copied, snapshot_problem
-from tests.lab.helpers.addons import enable_addons
+from tests.lab.helpers.addons import deploy_web, enable_addons
 from tests.lab.helpers.availability import APPLICATION, deployment
 from tests.lab.helpers.documented_restore import (
     SNAPSHOT,
@@ -230,6 +230,7 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
     stack: Stack, before: Fingerprint
 ) -> None:
     stack.kubectl("create", "configmap", "lost", "--from-literal=text=after")
+    deploy_web(stack, balancer=False)
     # A member without a quorum only has its data file, which lacks the checksum of a snapshot.
     snapshot = stack.project / SNAPSHOT
     snapshot.write_bytes(snapshot.read_bytes()[:-32])
@@ -257,6 +258,9 @@ def test_the_documented_commands_after_a_restore_reboot_the_worker_once(stack: S
     reader = Reader(stack)
     reader.remove_setting()
     assert "has not booted since the restore" in str(reader.findings())
+    early = stack.run("up", "--refresh", "--yes")
+    assert early.code != 0
+    assert "of PVC default/data" in early.text
     assert RECONNECTED in reader.reconnect()
     after = _fingerprint(stack)
     assert _rebooted(after, before) == {WORKER}
