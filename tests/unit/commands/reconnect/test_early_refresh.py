@@ -8,6 +8,7 @@ from hcloud.load_balancers import LoadBalancerTarget
 
 from oxide_components import testing
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.components.guards import unsettled_restore
 from oxide_components.components.guards.unsettled_restore import unless_unsettled
 from oxide_components.provider.bootstrap.api_gate import ApiGate
@@ -39,7 +40,9 @@ class Updates:
 @pytest.fixture
 def updates(demo, shop, monkeypatch):
     monkeypatch.setattr(this_run(), "account", Account().with_environment())
-    shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
+    server = shop.server("demo-cp-1")
+    server.attach_to_network(shop.network).wait_until_finished()
+    server.update(labels={**server.labels, LABEL_UID: "uid"})
     updates = Updates(demo)
     demo.record_restore()
     demo.boot(FIRST, SECOND)
@@ -157,6 +160,15 @@ def test_the_stop_lets_an_update_repair_the_api_and_returns_with_it(demo, shop, 
     demo.kubernetes.unreachable.clear()
 
     assert STOP in updates.refusal(refresh=False)
+
+
+def test_standalone_components_are_not_sent_to_a_command_that_refuses_them(shop, updates):
+    shop.volume()
+    server = shop.server("demo-cp-1")
+    del server.labels[LABEL_UID]
+    server.update(labels=server.labels)
+
+    assert updates.refusal() == ""
 
 
 def test_a_failed_listing_does_not_count_as_nothing_lost(demo, updates):
