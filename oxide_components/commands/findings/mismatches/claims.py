@@ -50,12 +50,14 @@ def _next_step(unbound: UnboundVolume) -> str:
     )
 
 
-def _claim_deletion(kubernetes: KubernetesInventory, claim: str) -> str:
-    """Delete the pods too, because Kubernetes keeps a PVC while they exist."""
+def _claim_deletion(kubernetes: KubernetesInventory, claim: str, pv: str) -> str:
+    """Delete the pods too, because Kubernetes keeps a PVC while they exist, and a retained PV."""
     namespace, _, name = claim.partition("/")
-    pods = [f"pod/{pod['metadata']['name']}" for pod in kubernetes.consumers[claim]]
+    others = [f"pod/{pod['metadata']['name']}" for pod in kubernetes.consumers[claim]]
+    if kubernetes.reclaim_policies[pv] == "Retain":
+        others.append(f"pv/{pv}")
     return shlex.join(
-        ["kubectl", "-n", namespace, "delete", f"pvc/{name}", *pods, "--ignore-not-found"]
+        ["kubectl", "-n", namespace, "delete", f"pvc/{name}", *others, "--ignore-not-found"]
     )
 
 
@@ -75,7 +77,7 @@ def _deleted_volumes(
         elif is_bound:
             step = (
                 "a deleted volume's data can only come from a volume backup. To delete the PVC and "
-                f"its pods, run `{_claim_deletion(kubernetes, claim)}` "
+                f"its pods, run `{_claim_deletion(kubernetes, claim, name)}` "
                 "(docs/restore.md#a-pvc-has-lost-its-volume)"
             )
             yield Finding(f"PVC {claim}", problem, step)

@@ -195,6 +195,15 @@ def test_a_pvc_without_a_volume_is_a_problem(demo, shop):
     assert "`kubectl -n shop delete pvc/db pod/db-0 --ignore-not-found`" in finding
 
 
+def test_the_deletion_of_a_pvc_without_a_volume_includes_its_retained_pv(demo, shop):
+    volume = shop.volume()
+    shop.pv(volume, policy="Retain")
+    shop.claim(volumeName=volume.name)
+    volume.delete()
+
+    assert "delete pvc/db pv/pvc-old " in _only_finding(demo)
+
+
 def test_the_deletion_of_an_ephemeral_pvc_includes_its_pod(demo, shop):
     volume = shop.volume()
     shop.pv(volume, claim="job-scratch")
