@@ -237,10 +237,17 @@ def _secrets(add: _Add) -> None:
         "The output is not encrypted. Store it safely: you need it if the stack's state is lost.",
         cluster=True,
     )
-    secrets.add_argument(
+    form = secrets.add_mutually_exclusive_group()
+    form.add_argument(
         "--patch",
         choices=(ROLE_CONTROL_PLANE, ROLE_WORKER),
         help="print a machine config patch instead, to restore the secrets on a node of this role",
+    )
+    form.add_argument(
+        "--volumes",
+        action="store_true",
+        help="print the passphrase of encrypted volumes instead, and save it in ~/.oxide, so that "
+        "a destroy may keep the volumes",
     )
 
 

@@ -94,8 +94,12 @@ def _config(pulumi: PulumiCli, args: argparse.Namespace) -> int:
 
 def _secrets(pulumi: PulumiCli, args: argparse.Namespace) -> int:
     from .access import secrets
+    from .volume_passphrase import save_passphrase
 
-    print_unfiltered(secrets(pulumi, args.patch))
+    if args.volumes:
+        save_passphrase(pulumi)
+    else:
+        print_unfiltered(secrets(pulumi, args.patch))
     return 0
 
 

@@ -41,7 +41,13 @@ RECORDED = [
     for kind in sorted(released.keys() - RETIRED - {"outputs"})
 ]
 
-REMOVED_INPUTS = frozenset(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE)
+REMOVED_INPUTS = frozenset(
+    {
+        *(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE),
+        # It timed a warning about the passphrase, whose deletion is now refused.
+        "oxide:index:CloudCleanup.is_protected",
+    }
+)
 """
 State properties that are no longer read, as `oxide:index:Node.name`, each with its replacement.
 """

@@ -204,10 +204,14 @@ class Addons:
         opts = self._in_cluster
         if driver.encrypted_storage_class:
             # Wait for the nodes, because this looks for an existing passphrase in the cluster.
+            props = PassphraseProps(
+                kubeconfig=cast_input(self._kubeconfig),
+                cluster_name=self._config.cluster_name,
+                network_id=cast_input(id_text(self._network_id)),
+                delete_volumes=self._config.delete_volumes,
+            )
             passphrase = Passphrase(
-                scope.name("csi-passphrase"),
-                PassphraseProps(kubeconfig=cast_input(self._kubeconfig)),
-                scope.options(depends_on=after),
+                scope.name("csi-passphrase"), props, scope.options(depends_on=after)
             )
             name = scope.name("csi-encryption")
             texts = {PASSPHRASE_KEY: passphrase.value}

@@ -37,6 +37,12 @@ _FREE_VOLUMES = (
 
 _PASSPHRASE = {"name": ENCRYPTION_SECRET, "namespace": "kube-system"}
 
+
+def uses_passphrase(spec: Mapping[str, Any]) -> bool:
+    """Return whether Oxide's passphrase encrypts the PersistentVolume with this `spec`."""
+    return bool((spec.get("csi") or {}).get("nodePublishSecretRef") == _PASSPHRASE)
+
+
 _USERS = {
     CLOUD_CONTROLLER: _Users(
         "Service",
@@ -53,7 +59,7 @@ _USERS = {
     ),
     ENCRYPTION: _Users(
         "PersistentVolume",
-        lambda spec: (spec.get("csi") or {}).get("nodePublishSecretRef") == _PASSPHRASE,
+        uses_passphrase,
         "that would delete the encryption passphrase, so {count} could never be decrypted again "
         f"({{names}}). {_FREE_VOLUMES}",
     ),

@@ -5,6 +5,7 @@ volumes, and Cilium's IPsec key.
 
 import base64
 import secrets
+from contextlib import suppress
 from dataclasses import replace
 
 import pulumi
@@ -15,6 +16,15 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.teardown.kept_volumes import (
+    deletes_volumes,
+    kept_volumes,
+    passphrase_refusal,
+)
+from oxide_components.provider.teardown.stack_objects import CLOUD_CLEANUP, read_stack_state
+
+from .addon_guard import uses_passphrase
 
 _LOOK_UP = (
     f"/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3D{ENCRYPTION_SECRET}"
@@ -34,6 +44,10 @@ class PassphraseProps(Properties):
     the resource's outputs.
     """
     value: Secret | None = None
+    cluster_name: str = ""
+    network_id: str = ""
+    """With `cluster_name`, the labels of the volumes. Oxide 0.14.0 and older recorded neither."""
+    delete_volumes: bool = False
 
 
 class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
@@ -66,6 +80,37 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
     def update(self, olds: PassphraseProps, _news: PassphraseProps) -> PassphraseProps:
         """Keep the existing passphrase."""
         return olds
+
+    def delete(self, props: PassphraseProps) -> None:
+        """Fail while a volume may need the passphrase, unless the user has saved it."""
+        state = read_stack_state(props.urn)
+        cleanup = state.sibling(props.urn, CLOUD_CLEANUP)
+        recorded = cleanup["inputs"] if cleanup else {}
+        cluster = props.cluster_name or recorded.get("cluster_name")
+        network_id = props.network_id or recorded.get("network_id")
+        # The exported state has a secret only as ciphertext.
+        if not (isinstance(cluster, str) and isinstance(network_id, str)):
+            return
+        volumes = Project.of(props.run, cluster).volumes(int(network_id))
+        if props.run.is_update:
+            # The cluster stays, and can tell which volumes do not need the passphrase.
+            independent = _independent_volumes(props) if volumes else set()
+            kept = [volume for volume in volumes if str(volume.id) not in independent]
+        else:
+            delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
+            kept = kept_volumes(volumes, delete_volumes=delete_volumes)
+        if refusal := passphrase_refusal(kept, cluster, state):
+            raise OxideError(f"{refusal}, then run the same command again")
+
+
+def _independent_volumes(props: PassphraseProps) -> set[str]:
+    """Return the IDs of the volumes whose PersistentVolumes do not use the passphrase."""
+    with suppress(OxideError):
+        api = KubernetesApi(props.kubeconfig or "")
+        specs = [volume["spec"] for volume in api.items("/api/v1/persistentvolumes")]
+        others = [spec for spec in specs if "csi" in spec and not uses_passphrase(spec)]
+        return {spec["csi"]["volumeHandle"] for spec in others}
+    return set()
 
 
 class Passphrase(

@@ -7,9 +7,8 @@ controllers have created.
 """
 
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from functools import cache
 from ipaddress import IPv4Network, ip_address
 
@@ -22,7 +21,6 @@ from oxide_components.clients.hetzner.api import HetznerError, HetznerObject, no
 from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
-from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.common.process.progress import (
     comes_true,
     is_interrupted,
@@ -44,19 +42,9 @@ from oxide_components.provider.hetzner.project import (
     remove_server,
 )
 
+from .kept_volumes import kept_volumes
 from .stack_objects import read_stack_objects
-from .verify_objects import is_test_balancer, is_test_volume
-
-SAVE_PASSPHRASE = (
-    f"kubectl -n kube-system get secret {ENCRYPTION_SECRET} "
-    f"-o jsonpath='{{.data.{PASSPHRASE_KEY}}}' | base64 -d"
-)
-"""Command that prints the passphrase of encrypted volumes."""
-
-_PASSPHRASE_WARNING = (
-    "a destroy deletes the passphrase of encrypted volumes. Without it, you cannot decrypt the "
-    f"volumes that are kept. Save the passphrase first: `{SAVE_PASSPHRASE}`"
-)
+from .verify_objects import is_test_balancer
 
 DETACH_TIMEOUT = 60.0
 """Seconds to wait for Hetzner to detach a volume from a deleted server."""
@@ -155,16 +143,7 @@ class CloudCleanupProps(ClusterNetwork):
     delete_volumes: bool
     """Whether a destroy also deletes the cluster's volumes."""
     encrypted_volumes: bool = False
-    """
-    Whether the cluster has a storage class for encrypted volumes. A destroy deletes their
-    passphrase, so the user is warned if the destroy keeps any volume.
-    """
-    is_protected: bool | None = None
-    """The setting `deletionProtection`. None if an older Oxide release wrote the state."""
-
-    @property
-    def can_lose_passphrase(self) -> bool:
-        return self.encrypted_volumes and self.is_protected is False
+    """Whether the cluster has a storage class for encrypted volumes."""
 
 
 class Leftovers:
@@ -184,11 +163,7 @@ class Leftovers:
             or is_test_balancer(balancer, props.cluster_name, props.network_id)
         ]
         self._volumes = project.volumes(int(props.network_id))
-        self._kept = [
-            volume
-            for volume in self._volumes
-            if is_protected(volume) or not (props.delete_volumes or is_test_volume(volume))
-        ]
+        self._kept = kept_volumes(self._volumes, delete_volumes=props.delete_volumes)
 
     def announce(self) -> None:
         """Log which load balancers and volumes a destroy would delete or keep."""
@@ -201,8 +176,6 @@ class Leftovers:
         for volume in self._volumes:
             fate = f"kept ({why})" if volume in self._kept else "deleted"
             log_info(self._urn, f"volume {_volume(volume)} will be {fate}")
-        if self._kept and self._props.encrypted_volumes:
-            log_warning(self._urn, _PASSPHRASE_WARNING)
 
     def clear(self) -> list[str]:
         """
@@ -302,12 +275,6 @@ class Leftovers:
             f"these volumes were kept and are still billed: {names}. Delete those that you do not "
             f"need: hcloud volume delete {ids}",
         )
-        if self._props.encrypted_volumes:
-            log_warning(
-                self._urn,
-                "to read a kept volume that is encrypted, you need the passphrase that was in this "
-                "stack's state. If you have not saved it, recover it from a backup of the state",
-            )
 
 
 class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
@@ -318,25 +285,11 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
     the cluster is down.
     """
 
-    def check(self, olds: CloudCleanupProps | None, news: CloudCleanupProps) -> Iterable[str]:
-        """
-        Warn in the update after which a destroy could leave volumes without their passphrase.
-
-        The destroy itself cannot warn in time, because its preview calls no provider.
-        """
-        was_warned = (
-            olds and olds.can_lose_passphrase and olds.delete_volumes <= news.delete_volumes
-        )
-        if news.can_lose_passphrase and not was_warned and _may_keep_volumes(olds, news):
-            log_warning(news.urn, _PASSPHRASE_WARNING)
-        return ()
-
     def diff(self, olds: CloudCleanupProps, news: CloudCleanupProps) -> bool:
         """
         Return whether any input changed, so that Pulumi saves the new values for a later destroy.
         """
-        # Only `check` reads `is_protected`, from the inputs, which every run saves.
-        return replace(olds, is_protected=news.is_protected) != news
+        return olds != news
 
     def read(self, props: CloudCleanupProps) -> CloudCleanupProps:
         """In `pulumi refresh`, log what a destroy would do with load balancers and volumes."""
@@ -376,15 +329,6 @@ class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle
     A destroy has to delete it after the servers and before the subnets. So the servers must depend
     on this resource, and this resource on the subnets.
     """
-
-
-def _may_keep_volumes(olds: CloudCleanupProps | None, news: CloudCleanupProps) -> bool:
-    if olds and news.delete_volumes:
-        # Protected volumes are kept even with `delete_volumes`.
-        with suppress(OxideError):
-            project = Project.for_preview(news.run, olds.cluster_name)
-            return any(map(is_protected, project.volumes(int(olds.network_id))))
-    return not news.delete_volumes
 
 
 def _remaining_servers(project: Project, props: ClusterNetwork) -> list[HetznerObject]:

@@ -33,8 +33,15 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork
+from .kept_volumes import deletes_volumes, kept_volumes, passphrase_refusal
 from .missing_objects import missing_objects
-from .stack_objects import StackObjects, StackState, read_stack_objects, read_stack_state
+from .stack_objects import (
+    PASSPHRASE,
+    StackObjects,
+    StackState,
+    read_stack_objects,
+    read_stack_state,
+)
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """
@@ -239,6 +246,17 @@ def _is_cluster_missing(project: Project, props: DestroyGuardProps) -> bool:
     return project.network(int(props.network_id)) is None and not project.own("server", *_LABELLED)
 
 
+def _lost_passphrase(project: Project, props: DestroyGuardProps, state: StackState) -> list[str]:
+    """Report now what `Passphrase` would refuse only after the program's resources are gone."""
+    passphrase = state.sibling(props.urn, PASSPHRASE)
+    if passphrase is None or passphrase["urn"] not in state.scope.urns:
+        return []
+    delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
+    kept = kept_volumes(project.volumes(int(props.network_id)), delete_volumes=delete_volumes)
+    refusal = passphrase_refusal(kept, props.cluster_name, state)
+    return [refusal] if refusal else []
+
+
 def destroy_refusal(
     props: DestroyGuardProps,
     state: StackState,
@@ -250,6 +268,7 @@ def destroy_refusal(
     project = Project.of(props.run, props.cluster_name)
     try:
         reasons = obstacles(project, props, is_forecast=is_forecast)
+        reasons += _lost_passphrase(project, props, state)
         if not will_refresh:
             reasons += missing_objects(project.client, state, [props.urn or ""])
         # Also before a refresh, which would remove the resources from the state.
@@ -272,7 +291,7 @@ def destroy_refusal(
         return None
     # Put the reasons first, because terminals may cut off the end.
     end = (
-        "Nothing was deleted, because the destroy would have failed halfway. Fix the "
+        "Nothing was deleted, because the destroy would have failed halfway or lost data. Fix the "
         "problems above, then run the same command again"
     )
     return "\n  ".join([*reasons, end])

@@ -27,6 +27,8 @@ from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 _TIMEOUT: Final = 60.0
 
+CLOUD_CLEANUP: Final = "oxide:index:CloudCleanup"
+PASSPHRASE: Final = "oxide:index:Passphrase"
 SERVER_NETWORK: Final = "hcloud:index/serverNetwork:ServerNetwork"
 LOAD_BALANCER_NETWORK: Final = "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork"
 
@@ -60,6 +62,16 @@ class StackState:
 
     resources: Sequence[StateResource] = ()
     scope: DeletionScope = field(default_factory=DeletionScope)
+    stack: str | None = None
+    """The command's `--stack`."""
+
+    def sibling(self, urn: str | None, type_token: str) -> StateResource | None:
+        """Return the resource of a type that has the same parent as `urn`."""
+        parents = [resource.get("parent") for resource in self.resources if resource["urn"] == urn]
+        for resource in self.resources:
+            if resource["type"] == type_token and resource.get("parent") in parents:
+                return resource
+        return None
 
     def calls_provider(self, resource: StateResource) -> bool:
         """Return whether Pulumi asks the resource's provider to delete it."""
@@ -85,7 +97,7 @@ def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackOb
     cleanups = [
         resource["inputs"]
         for resource in state.resources
-        if resource["type"] == "oxide:index:CloudCleanup" and state.scope.deletes(resource)
+        if resource["type"] == CLOUD_CLEANUP and state.scope.deletes(resource)
     ]
     return StackObjects(frozenset(ids), cleanups)
 
@@ -108,7 +120,7 @@ def read_stack_state(urn: str | None) -> StackState:
     resources = _exported_deployment(engine).get("resources") or []
     if urn not in {resource["urn"] for resource in resources}:
         return StackState()
-    return StackState(resources, deletion_scope(engine, resources))
+    return StackState(resources, deletion_scope(engine, resources), engine.stack)
 
 
 def _exported_deployment(engine: EngineCommand) -> dict[str, Any]:

@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 import yaml
@@ -426,11 +427,18 @@ def test_a_destroy_keeps_volumes_and_only_protected_or_foreign_load_balancers(
     assert "destroy" not in plan
     assert "will be" not in plan
     stack.set("deletionProtection", "false")
-    assert "Save the passphrase first: `kubectl " in stack.up().text
+    stack.up()
     refresh_output = stack.ok("refresh", "--yes").text
     assert "will be deleted with the cluster" in refresh_output
     assert f"volume {volume.name} (12 GB) will be kept" in refresh_output
-    assert "a destroy deletes the passphrase of encrypted volumes" in refresh_output
+    refused = stack.run("destroy", "--yes", "--skip-preview")
+    assert refused.code != 0
+    assert "Save it with `bin/oxide secrets --volumes`" in refused.text
+    secret = ("secret", "hcloud-csi-encryption", "-o=jsonpath={.data.encryption-passphrase}")
+    passphrase = base64.b64decode(stack.kubectl("-n", "kube-system", "get", *secret)).decode()
+    assert passphrase not in refused.text
+    saved = run_shell(stack.lab, stack.project, "bin/oxide secrets --volumes").stdout
+    assert Path(re.search(r"Saved the passphrase in (\S+)\. ", saved)[1]).read_text() == passphrase
 
     run = stack.destroy()
 

@@ -240,62 +240,10 @@ def test_a_briefly_listed_deleted_server_does_not_fail_the_destroy(
     assert "ours" in cloud.deleted
 
 
-def test_refresh_and_destroy_warn_about_the_passphrase_of_kept_volumes(
-    cloud: Cloud, messages: list[str]
-) -> None:
-    encrypted = {**PROPS, "encrypted_volumes": True}
-    DictLifeCycle(CloudCleanupLifeCycle()).read("demo", encrypted)
-    assert (
-        "get secret hcloud-csi-encryption -o jsonpath='{.data.encryption-passphrase}'"
-        in messages[-1]
-    )
-
-    messages.clear()
-    destroy(encrypted_volumes=True)
-    assert "recover it from a backup of the state" in messages[-1]
-
-    messages.clear()
-    DictLifeCycle(CloudCleanupLifeCycle()).read("demo", {**encrypted, "delete_volumes": True})
-    destroy(encrypted_volumes=True, delete_volumes=True)
-    assert not [line for line in messages if "passphrase" in line]
-
-
-@pytest.mark.parametrize(
-    ("before", "after", "warns"),
-    [
-        ({"is_protected": True}, {}, True),
-        ({"is_protected": None}, {}, True),
-        ({"encrypted_volumes": False}, {}, True),
-        ({"delete_volumes": True}, {}, True),
-        ({}, {}, False),
-        ({"is_protected": None}, {"is_protected": True}, False),
-        ({"is_protected": True}, {"delete_volumes": True}, False),
-        ({"is_protected": True}, {"encrypted_volumes": False}, False),
-    ],
-)
-def test_the_update_that_exposes_the_passphrase_to_a_destroy_warns(
-    cloud: Cloud, messages: list[str], before: dict[str, Any], after: dict[str, Any], warns: bool
-) -> None:
-    exposed = {**PROPS, "encrypted_volumes": True, "is_protected": False}
-    DictLifeCycle(CloudCleanupLifeCycle()).check(exposed | before, exposed | after)
-
-    assert [cloud_cleanup.SAVE_PASSPHRASE in line for line in messages] == [True] * warns
-
-
-def test_a_protected_volume_causes_the_passphrase_warning(
-    cloud: Cloud, messages: list[str]
-) -> None:
-    cloud.volume_objects[0].protection = {"delete": True}
-    before = {**PROPS, "encrypted_volumes": True, "delete_volumes": True, "is_protected": True}
-    DictLifeCycle(CloudCleanupLifeCycle()).check(before, {**before, "is_protected": False})
-
-    assert cloud_cleanup.SAVE_PASSPHRASE in messages[0]
-
-
 def test_a_released_state_needs_no_update_for_the_protection() -> None:
-    protected = {**PROPS, "is_protected": True}
+    released = {**PROPS, "is_protected": True}
 
-    assert not DictLifeCycle(CloudCleanupLifeCycle()).diff("demo", PROPS, protected).changes
+    assert not DictLifeCycle(CloudCleanupLifeCycle()).diff("demo", released, PROPS).changes
 
 
 @pytest.mark.parametrize("command", ["preview", "up"])

@@ -1,0 +1,63 @@
+"""`oxide secrets --volumes`: saves the passphrase of encrypted volumes before a destroy."""
+
+import hashlib
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from oxide_components.clients.hetzner import api
+from oxide_components.clients.talos.talosctl import write_private
+from oxide_components.common.process.private_files import scratch_directory
+from oxide_components.errors import OxideError
+from oxide_components.provider.hetzner.project import Project
+from oxide_components.provider.teardown.kept_volumes import LABEL_SAVED
+from oxide_components.provider.teardown.stack_objects import CLOUD_CLEANUP, PASSPHRASE, StackState
+
+from .output.streams import print_unfiltered
+from .state.accounts import Accounts
+from .state.deployment import Resource, of_type, resources_of, unwrapped
+from .state.stack import PulumiCli, exported
+
+
+def save_passphrase(pulumi: PulumiCli) -> None:
+    """Save and print the passphrase, then label the volumes. Needs no running cluster."""
+    deployment = exported(pulumi, "--show-secrets")
+    cleanup = _selected_cleanup(pulumi, deployment)
+    resource = cleanup and StackState(resources_of(deployment)).sibling(cleanup["urn"], PASSPHRASE)
+    if not (cleanup and resource):
+        raise OxideError(
+            "the state has no passphrase for this cluster's volumes. Only a cluster with "
+            "addons.csi.encryptedStorageClass has one"
+        )
+    cluster = unwrapped(cleanup["inputs"])
+    passphrase = unwrapped(resource["outputs"]["value"])
+    file = _write(cluster["cluster_name"], passphrase)
+    print_unfiltered(passphrase)
+    client = api.client(Accounts(pulumi, deployment).of(cleanup))
+    for volume in Project(cluster["cluster_name"], client).volumes(int(cluster["network_id"])):
+        volume.update(labels={**volume.labels, LABEL_SAVED: "true"})
+    print(f"Saved the passphrase in {file}. Keep it as long as the volumes.", file=sys.stderr)
+
+
+def _selected_cleanup(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> Resource | None:
+    """Return the resource that has the cluster's name and network, also without stack outputs."""
+    cleanups = of_type(resources_of(deployment), CLOUD_CLEANUP)
+    by_name = {unwrapped(cleanup["inputs"]["cluster_name"]): cleanup for cleanup in cleanups}
+    if pulumi.cluster in by_name:
+        return by_name[pulumi.cluster]
+    if pulumi.cluster is None and len(cleanups) == 1:
+        return cleanups[0]
+    return by_name.get(pulumi.outputs("join")["join"]["name"])
+
+
+def _write(cluster: str, passphrase: str) -> Path:
+    # The digest keeps a later cluster of the same name from overwriting the file.
+    digest = hashlib.sha256(passphrase.encode()).hexdigest()[:8]
+    file = Path.home() / ".oxide" / "volume-passphrases" / f"{cluster}-{digest}"
+    file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+    with scratch_directory(file.parent) as scratch:
+        # No newline, which `cryptsetup --key-file` would take as part of the passphrase.
+        write_private(scratch / "new", passphrase)
+        (scratch / "new").replace(file)
+    return file
