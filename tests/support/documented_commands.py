@@ -52,7 +52,7 @@ NOT_RUN = {
     r"kubectl .* debug |kubectl edit |talosctl .* dashboard": "it is interactive",
     r"talosctl -n NODE (containers|logs) ": "test_create_and_scale.py::test_a_log_is_read_through_talos_as_documented",
     r"kubectl (.* )?logs\b": "kwok's pods have no logs",
-    r"kubectl .* hcloud-csi-encryption ": "the cluster has no add-ons",
+    r"bin/oxide secrets --volumes": "test_addons.py::test_a_destroy_keeps_volumes_and_only_protected_or_foreign_load_balancers",
     r"kubectl -n NAMESPACE delete pv/": "the cluster has no PVC",
     r"kubectl delete pods -A ": "it is for a node without a Node object",
     r"kubectl delete node": "the node registers again with its next boot only",
