@@ -16,13 +16,12 @@ import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
-from oxide_components.engine.component import apply_all, computed
+from oxide_components.engine.component import apply_all
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input, dump, load
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.engine.stack_traces import without_stack_traces
-from oxide_components.provider.backups.stored_snapshot import confirm_snapshot
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.bootstrap.bootstrap_props import (
@@ -361,8 +360,6 @@ class ControlPlane(Part):
             self.nodes.append(declare_node(servers, with_address, config, after_roster, primary_ip))
 
     def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
-        if snapshot := args.get("restore_from"):
-            computed(confirm_snapshot, snapshot, args["cluster"]["name"])
         nodes = self._nodes_by_name
         server_ids = {name: cast_input(node["server"].id) for name, node in nodes.items()}
         drifts = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
