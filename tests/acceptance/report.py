@@ -7,6 +7,7 @@ from textwrap import indent
 from typing import Any, NamedTuple
 
 from oxide_components.plugin import VERSION
+from oxide_components.provider.hetzner.firmware import firmware_warning
 from tests.support.site_requests import Requests
 
 OPEN_QUESTIONS = (
@@ -51,9 +52,23 @@ class TypeChange:
     new_type: str
     answer: str = "open: the step failed"
     has_booted: bool | None = None
+    is_encrypted: bool = False
     rollback_commands: list[str] = field(default_factory=list)
     """The advised commands that the run has used after a failed change."""
     is_rolled_back: bool = False
+
+    @property
+    def unlock_answer(self) -> str:
+        """Talos needs its encrypted partitions to boot, and a locked node has no API to ask."""
+        if self.has_booted is None:
+            return "open"
+        if not self.is_encrypted:
+            return "open: the disk is not encrypted"
+        if self.has_booted:
+            return "yes"
+        if firmware_warning(self.old_type, self.new_type, None):
+            return "open: the firmware may have kept it from booting"
+        return "NO"
 
 
 @dataclass
@@ -91,7 +106,7 @@ class Report:
             "Steps": _table(("Step", "Time", "Result"), self.steps),
             "`oxide verify --billed`": self._checks(),
             "Requests through a load balancer": self._requests(),
-            "Does a node boot after a type change?": self._answers(),
+            "Does a node boot and unlock its disk after a type change?": self._answers(),
             "Targets of the API load balancer": self._targets(),
             "Versions": _table(("Tool", "Version"), self.versions.items()),
             "Open questions": (f"- {question}" for question in OPEN_QUESTIONS),
@@ -134,8 +149,11 @@ class Report:
             )
 
     def _answers(self) -> Iterator[str]:
-        rows = [(change.old_type, change.new_type, change.answer) for change in self.type_changes]
-        yield from _table(("From", "To", "Boots"), rows)
+        rows = [
+            (change.old_type, change.new_type, change.answer, change.unlock_answer)
+            for change in self.type_changes
+        ]
+        yield from _table(("From", "To", "Boots", "Unlocks its disk"), rows)
         yield ""
         yield from self._hardware_changes()
 

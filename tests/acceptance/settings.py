@@ -17,7 +17,14 @@ from oxide_components.errors import OxideError
 NAME = "acceptance"
 """The name of the stack and the cluster."""
 
-_FIXED = {"clusterName": NAME, "controlPlanes": "3", "workers": "1", "deletionProtection": "false"}
+_FIXED = {
+    "clusterName": NAME,
+    "controlPlanes": "3",
+    "workers": "1",
+    "deletionProtection": "false",
+    # Otherwise the destroy would keep a retained volume, and stop to save its passphrase.
+    "deleteVolumes": "true",
+}
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,11 @@
-"""Finds out whether an encrypted node boots as another server type. Oxide warns that it may not."""
+"""Finds out whether an encrypted node boots and unlocks its disk as another server type."""
 
 import re
 
 from hcloud.servers import BoundServer
 
 from oxide_components.errors import OxideError
+from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
 from .cluster import Cluster
 from .report import TypeChange
@@ -42,6 +43,7 @@ def change_type(cluster: Cluster, new_type: str) -> None:
         if change.old_type == new_type:
             change.answer = "open: the worker already has this type"
             return
+        change.is_encrypted = bool(encrypted_volumes(cluster.run("bin/oxide", "config", _WORKER)))
         _try_change(cluster, change)
     if change.has_booted:
         cluster.verify(f"change to {new_type}")

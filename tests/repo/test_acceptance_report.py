@@ -3,6 +3,8 @@
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from tests.acceptance.report import Report, Stage, TypeChange
 from tests.acceptance.site import measured
 from tests.acceptance.workspace import CommandError
@@ -37,6 +39,24 @@ def test_a_failed_rollback_is_at_the_top_of_the_report() -> None:
 
     assert "DID NOT BOOT after the change cx43 -> cpx22" in top
     assert "DID NOT FINISH: `pulumi up`" in top
+
+
+@pytest.mark.parametrize(
+    ("new_type", "has_booted", "is_encrypted", "answer"),
+    [
+        ("cx43", True, True, "yes"),
+        ("cx43", False, True, "NO"),
+        ("ccx13", False, True, "open: the firmware"),
+        ("cx43", True, False, "open: the disk is not encrypted"),
+        ("cx43", None, True, "open |"),
+    ],
+)
+def test_the_report_says_only_what_a_type_change_shows_about_unlocking(
+    new_type, has_booted, is_encrypted, answer
+) -> None:
+    change = TypeChange("cx33", new_type, "-", has_booted=has_booted, is_encrypted=is_encrypted)
+
+    assert f"| cx33 | {new_type} | - | {answer}" in Report("lab", type_changes=[change]).text("")
 
 
 def test_a_failed_check_or_an_unhealthy_target_fails_the_run() -> None:

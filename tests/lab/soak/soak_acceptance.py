@@ -28,13 +28,27 @@ from tests.acceptance.settings import NAME, Options
 from tests.acceptance.steps import Recorder
 from tests.acceptance.stopping import Stop
 from tests.acceptance.type_changes import change_type
-from tests.acceptance.workspace import Workspace
+from tests.acceptance.workspace import CommandError, Workspace
 from tests.lab.helpers.addons import ADDON_SETTINGS
 from tests.lab.helpers.node_lab import OLDER_KUBERNETES_VERSION
 from tests.lab.helpers.verify_command import only
 from tests.support import ROOT
 
 WORKER = f"{NAME}-worker-1"
+
+DATABASE = """
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: data}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 10Gi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: data}
+spec:
+  containers: [{name: box, image: lab/box:1}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: data}}]
+"""
 
 
 @pytest.fixture(scope="module")
@@ -173,7 +187,8 @@ def test_a_whole_run_passes_despite_stock_quota_and_boot_faults(
     assert re.search(r"^  .*oxide:index:Node .*waiting for", run.log.read_text(), re.MULTILINE)
     assert "## Warnings of successful updates" in report
     assert re.search("DID NOT BOOT after the change cpx32 -> ccx13.* worked: ", top)
-    assert "| cpx22 | cpx32 | yes |" in report
+    assert "| cpx22 | cpx32 | yes | yes |" in report
+    assert "| cpx32 | ccx13 | NO | open: the firmware " in report
     assert re.search(rf"\| {WORKER} \| cpx22 -> cpx32 \| kept: \w{{12}} \| ", report)
     for step in ("restore an etcd snapshot", "reconnect", "scale down"):
         assert re.search(rf"\| {step}.* \| done \|", report)
@@ -262,10 +277,30 @@ def test_a_refused_type_change_and_a_failed_boot_do_not_fail_the_run(
 
     refused, locked = cluster.recorder.report.type_changes
     assert refused.answer == "open: Hetzner refused the change"
+    assert locked.unlock_answer == "NO"
     assert locked.is_rolled_back
     assert f"oxide replace {WORKER}" in locked.rollback_commands
     assert cluster.recorder.report.has_passed
     cloud.servers.get_by_name(WORKER).delete().wait_until_finished()
+
+
+def test_a_locked_worker_and_a_retained_encrypted_volume_are_cleaned_up(
+    own_lab, cloud, cluster
+) -> None:
+    """The fixtures destroy the cluster, and check that nothing is left."""
+    cluster.up({"controlPlanes": "1", "rollout.nodeTimeout": "30"})
+    cluster.run("kubectl", "apply", "-f", "-", stdin=DATABASE)
+    cluster.run("kubectl", "wait", "--for=condition=Ready", "pod/data", "--timeout=3m")
+    pv = cluster.run("kubectl", "get", "pv", "-o=name").strip()
+    cluster.run("kubectl", "patch", pv, '-p={"spec": {"persistentVolumeReclaimPolicy": "Retain"}}')
+    cluster.run("kubectl", "delete", "pod/data", "pvc/data")
+    plan_fault(own_lab, {"kind": "never_boots", "server": WORKER, "count": 1})
+
+    with pytest.raises(CommandError, match=f"waiting for {WORKER} to boot"):
+        cluster.up({"controlPlaneServerType": "cx33", "workerServerType": "cx43"})
+
+    assert "hcloud-csi-encryption" in cluster.run("kubectl", "get", pv, "-o=yaml")
+    assert len(cloud.volumes.get_all()) == 1
 
 
 def test_a_refused_order_is_repeated_and_reported(own_lab, cluster) -> None:
