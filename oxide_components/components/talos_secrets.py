@@ -71,7 +71,7 @@ class TalosSecrets(Part):
         *,
         protect: bool = False,
         hooks: pulumi.ResourceHookBinding | None = None,
-    ) -> pulumi.Resource:
+    ) -> pulumi.CustomResource:
         """Declare the secrets. For Oxide's internal use."""
         secrets = talos.machine.Secrets(
             self.pulumi_resource_name,
@@ -96,4 +96,4 @@ class TalosSecrets(Part):
                 "client_configuration": self.client_configuration,
             }
         )
-        return cast(pulumi.Resource, secrets)
+        return cast(pulumi.CustomResource, secrets)

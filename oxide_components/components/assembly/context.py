@@ -59,6 +59,8 @@ class Assembly:
     late_warnings: pulumi.Output[frozenset[Problem]] = field(init=False)
     admin_cidrs: pulumi.Input[Sequence[str]] = field(init=False)
     balancer: ApiLoadBalancer | None = field(init=False)
+    etcd_snapshot: pulumi.Input[str | None] = field(init=False)
+    """The local file to restore."""
     rotation: Rotation | None = field(init=False)
     ssh_key: SshKey = field(init=False)
     snapshots: Mapping[str, TalosImage] = field(init=False)

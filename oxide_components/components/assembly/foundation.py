@@ -101,7 +101,7 @@ def declare_load_balancer(cluster: Assembly) -> ApiLoadBalancer | None:
     return ApiLoadBalancer(cluster.scope.name("api"), args, options)
 
 
-def declare_secrets(cluster: Assembly) -> pulumi.Resource:
+def declare_secrets(cluster: Assembly) -> pulumi.CustomResource:
     config = cluster.config
     args = TalosSecretsArgs(
         config_contract=cluster.identity.contract, secrets_file=config.backup.secrets_file

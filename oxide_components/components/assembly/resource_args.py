@@ -23,11 +23,10 @@ from oxide_components.components.machine_config.documents import (
 from oxide_components.components.servers.image_selection import image_for
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.components.servers.workers import planned_workers, worker_facts
-from oxide_components.engine.component import computed, with_run_error
+from oxide_components.engine.component import computed
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
 from oxide_components.provider.addons.gateway_api import crd_source
-from oxide_components.provider.backups.stored_snapshot import snapshot_file
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityArgs
 from oxide_components.provider.machine_config.config_validation import (
     packed_profiles,
@@ -282,15 +281,10 @@ def control_plane(cluster: Assembly) -> ControlPlaneArgs:
             node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
         ],
         autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
-        restore_from=config.backup.restore_from
-        and cast_input(config.once_validated(with_run_error(_snapshot_file, cluster.scope.parent))),
+        restore_from=cast_input(cluster.etcd_snapshot),
         moved_from=config.backup.moved_from,
         addons=guarded_addons(config),
     )
-
-
-def _snapshot_file(config: ClusterConfig) -> str | None:
-    return snapshot_file(config.backup)
 
 
 def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoolConfig:

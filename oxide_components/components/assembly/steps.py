@@ -15,6 +15,7 @@ from . import foundation, identity, in_cluster, nodes, resource_args
 from .context import Assembly
 from .destroy_steps import declare_destroy_guard
 from .outputs import set_outputs
+from .restore_checks import select_snapshot
 from .warnings import late_warnings, log_warnings
 
 
@@ -31,6 +32,7 @@ def declare_cluster(
     cluster.admin_cidrs = foundation.declare_firewalls(cluster)
     cluster.balancer = foundation.declare_load_balancer(cluster)
     secrets = foundation.declare_secrets(cluster)
+    cluster.etcd_snapshot = select_snapshot(cluster, secrets)
     cluster.rotation = foundation.declare_rotation(cluster, secrets)
     cluster.ssh_key = foundation.declare_ssh_key(cluster)
     cluster.snapshots = foundation.declare_talos_snapshots(cluster)

@@ -10,7 +10,7 @@ import pulumi
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.config_commands import inside
-from oxide_components.settings.argument_messages import POOL_ARGUMENTS, with_arguments
+from oxide_components.settings.argument_messages import POOL_ARGUMENTS
 from oxide_components.settings.checks.all_checks import with_defaults
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.reader import Reader
@@ -19,7 +19,7 @@ from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import Placeholder, SettingsGroup
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
-_RESTORE: Final = "backup.restoreFrom"
+RESTORE: Final = "backup.restoreFrom"
 
 _POOL_FIELDS: Final = {**POOL_ARGUMENTS, "fallbackServerTypes": "fallback_server_types"}
 """A program may pass these settings to any pool."""
@@ -32,18 +32,18 @@ def warn_of_unread_settings(
     """Warn an existing cluster only of a restore, because other differences may be intended."""
     has_servers = config.catalogue and config.catalogue.servers
     is_new = not (history or has_servers)
-    if config.form == "stack" or not (is_new or pulumi.Config().get("backup")):
+    if config.form == "stack" or not (is_new or config.backup.restore_from):
         return
     paths = differing_settings(config)
-    if _RESTORE in paths:
-        paths.remove(_RESTORE)
-        pulumi.log.warn(
-            f"The stack's {_RESTORE} is ignored, because the program does not pass it to the "
-            f"cluster {config.cluster_name}. That snapshot is neither checked nor restored. Set the "
-            f"argument {with_arguments(_RESTORE, config.form)} in the program "
-            "(docs/restore.md#selecting-the-snapshot).",
-            parent,
-        )
+    if RESTORE in paths:
+        paths.remove(RESTORE)
+        # `restore_checks` rejects a program that restores nothing.
+        if config.backup.restore_from:
+            pulumi.log.warn(
+                f"The stack's {RESTORE} is ignored, because the program passes another value to "
+                f"the cluster {config.cluster_name}.",
+                parent,
+            )
     if paths and is_new:
         pulumi.log.warn(
             "These settings of the stack differ from what the program passes to the cluster "
@@ -51,6 +51,15 @@ def warn_of_unread_settings(
             '(docs/reference.md), or use oxide.Cluster("cluster", oxide.load_config()).',
             parent,
         )
+
+
+def ignores_restore(config: ClusterConfig) -> bool:
+    """Return whether the stack sets `backup.restoreFrom`, and the cluster gets no such value."""
+    if config.form != "stack" and not config.backup.restore_from and pulumi.Config().get("backup"):
+        # The stack's `backup` may have another purpose.
+        with never_failing():
+            return RESTORE in differing_settings(config)
+    return False
 
 
 def differing_settings(config: ClusterConfig) -> list[str]:

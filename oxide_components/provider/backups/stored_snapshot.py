@@ -3,7 +3,7 @@
 import hashlib
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
@@ -27,6 +27,7 @@ from oxide_components.settings.schema.settings import BackupSettings
 
 from . import object_storage
 from .etcd_snapshot import make_directory
+from .snapshot_contents import can_read_secrets
 
 _NAME = re.compile(r".*/(.+)-(\d{4}-?\d\d-?\d\dT[\d:]+Z)\..+")
 """Captures the cluster and the time in snapshot names from upgrades and scheduled backups."""
@@ -47,6 +48,7 @@ def snapshot_file(backup: BackupSettings) -> str | None:
     bucket = bucket_of(backup.bucket)
     if source is None or is_offline():
         return source
+    suffix = ""
     if not source.startswith(IN_STORAGE):
         if snapshot_problem(source) != ENCRYPTED:
             return source
@@ -54,10 +56,11 @@ def snapshot_file(backup: BackupSettings) -> str | None:
     else:
         if bucket and source.endswith(f"/{LATEST}"):
             source = _latest(source.removesuffix(LATEST), bucket)
+            suffix = f".{LATEST}"
         content = object_storage.identity(source, bucket).encode() if bucket else b""
     # Add a hash to the file name: a snapshot from another cluster or day can have the same name.
     digest = hashlib.sha256(content).hexdigest()[:12]
-    name = f"{source.rpartition('/')[2].removesuffix('.age')}-{digest}"
+    name = f"{source.rpartition('/')[2].removesuffix('.age')}-{digest}{suffix}"
     # Fall back to the default directory, so that the file stays out of Git.
     directory = backup.directory or BackupSettings().directory
     file = Path(directory) / name
@@ -67,14 +70,26 @@ def snapshot_file(backup: BackupSettings) -> str | None:
     return str(file)
 
 
-def confirm_snapshot(file: str, cluster_name: str) -> None:
-    """
-    Log that the snapshot is usable.
+def is_latest(file: str) -> bool:
+    """Return whether `snapshot_file` has selected this file as the newest of a folder."""
+    return file.endswith(f".{LATEST}")
 
-    The program logs it, because the preview of a broken cluster may never reach `Bootstrap`.
-    """
-    if not snapshot_problem(file):
+
+def verify_snapshot(file: str, cluster_name: str, keys: Mapping[str, str | None]) -> None:
+    """Log that the snapshot is from the cluster with these keys. Raise if it certainly is not."""
+    is_readable = can_read_secrets(file, keys)
+    if is_readable is None:
+        pulumi.log.warn(f"{file} cannot be verified, because it has no encrypted Secret")
+    elif is_readable:
         pulumi.log.info(f"Snapshot verified: {file} is selected for the cluster {cluster_name}")
+    else:
+        raise OxideError(
+            f"backup.restoreFrom: {file} is from another cluster: the keys of {cluster_name} "
+            "decrypt none of its Secrets. Select a snapshot of this cluster, or run "
+            "`pulumi config rm --path backup.restoreFrom`. To restore the other cluster, create a "
+            "new stack with its secrets in backup.secretsFile "
+            "(docs/restore.md#restoring-into-a-new-stack)"
+        )
 
 
 @contextmanager

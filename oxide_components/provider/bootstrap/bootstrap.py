@@ -48,6 +48,7 @@ from oxide_components.settings.etcd_snapshots import is_copied
 from . import refusals
 from .bootstrap_props import BootstrapProps
 from .restore_label import label_restore
+from .restore_request import has_begun, record_beginning, used_notice, with_request
 
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for all control planes to respond, including server start and first boot."""
@@ -89,15 +90,12 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         return props
 
     def update(self, _olds: BootstrapProps, news: BootstrapProps) -> BootstrapProps:
-        if not news.restore_from:
+        if news.used_snapshot:
+            _require_data(news, news.used_snapshot)
+        elif not news.restore_from:
             _attach_servers(news)
-        elif data_holder := _bootstrap_once(news, is_new=False):
-            log_warning(
-                news.urn,
-                f"nothing was restored by this run, because {data_holder} already has etcd data; "
-                f"{_CLEAN_UP}",
-            )
         else:
+            _bootstrap_once(news, is_new=False)
             log_info(
                 news.urn,
                 f"etcd was restored from {news.restore_from}; {_CLEAN_UP}. Before you refresh the "
@@ -107,6 +105,7 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
 
     def with_defaults(self, olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
         """Keep `contact` unless its server is off or deleted; then choose the first running one."""
+        news = with_request(olds, news)
         if olds is None or not olds.control_planes:
             return news
         servers = olds.list_servers() or {}
@@ -120,6 +119,8 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         """Reject recreating control planes if etcd would lose its data or its quorum."""
         if olds and olds.control_planes and (listing := olds.server_listing()):
             Handovers.of(olds).record_server_listing(listing)
+        if news.used_snapshot:
+            log_warning(news.urn, f"{used_notice(news.used_snapshot)}. Otherwise {_CLEAN_UP}")
         refusal = refusals.creation_refusal(olds, news)
         return [refusal] if refusal else []
 
@@ -134,9 +135,11 @@ class BootstrapLifeCycle(LifeCycle[BootstrapProps]):
         if news.restore_from and news.run.is_update:
             log_info(
                 news.urn,
-                f"backup.restoreFrom: etcd will be restored from {news.restore_from}, unless a "
-                "control plane already has etcd data",
+                f"backup.restoreFrom: etcd will be restored from {news.restore_from}. The update "
+                "stops if a control plane still has etcd data",
             )
+            return True
+        if news.used_snapshot and news.run.is_update:
             return True
         if is_known(news.outside) and news.outside and news.outside != olds.outside:
             return True
@@ -169,19 +172,39 @@ class Bootstrap(
     """The control plane from which the kubeconfig is fetched. None means the first one."""
 
 
-def _bootstrap_once(props: BootstrapProps, *, is_new: bool) -> str | None:
-    """Bootstrap etcd, unless a control plane already has etcd data. Then return that one's name."""
+def _require_data(props: BootstrapProps, used_snapshot: str) -> None:
+    """Fail if etcd is lost again, which no other resource could explain."""
+    with props.locked() as talosctl:
+        _attach_servers(props)
+        if _find_data_holder(talosctl, props, is_new=False) is None:
+            raise OxideError(
+                f"no control plane has etcd data, and {used_notice(used_snapshot)}. To select a "
+                "newer snapshot, see docs/restore.md#selecting-the-snapshot"
+            )
+
+
+def _bootstrap_once(props: BootstrapProps, *, is_new: bool) -> None:
+    """Bootstrap etcd, unless a control plane already has etcd data."""
     first = props.control_planes[0]
     with props.locked() as talosctl:
         _attach_servers(props)
         data_holder = _find_data_holder(talosctl, props, is_new=is_new)
         if is_new:
             _end_first_boot(props)
+        if data_holder and props.restore_from and not has_begun(props):
+            raise OxideError(
+                f"backup.restoreFrom: nothing was restored from {props.restore_from}, because "
+                f"{data_holder} still has etcd data. To keep the cluster's current data, run "
+                "`pulumi config rm --path backup.restoreFrom`. To replace it with the snapshot, "
+                "wipe etcd on all control planes first "
+                "(docs/restore.md#the-control-planes-run-etcd-is-lost)"
+            )
         if data_holder is None:
             if props.restore_from:
                 log_progress(props.urn, f"restoring etcd from {props.restore_from}")
                 if not is_new:
                     label_restore(props)
+                record_beginning(props)
             wait_until(
                 f"the bootstrap of {first.name}",
                 props.urn,
@@ -190,7 +213,6 @@ def _bootstrap_once(props: BootstrapProps, *, is_new: bool) -> str | None:
                 silence=(StillBootingError,),
             )
         _wait_for_startup(talosctl, props, data_holder)
-    return data_holder
 
 
 def _talosctl_bootstrap(talosctl: Talosctl, node: Endpoint, snapshot: str | None) -> None:
@@ -209,7 +231,8 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
     answers: dict[str, bool] = {}
     checked_servers: set[str] = set()
     errors: dict[str, TalosError] = {}
-    has_data = etcd.has_data_unless_resetting if props.restore_from else etcd.has_data
+    may_be_wiped = props.restore_from or props.used_snapshot
+    has_data = etcd.has_data_unless_resetting if may_be_wiped else etcd.has_data
     power_check_time = time.monotonic() + POWER_CHECK_AFTER
 
     def unreachable_reason() -> str | None:
@@ -261,10 +284,8 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
     nodes = props.control_planes
     first = nodes[0]
     machine = TalosNode(talosctl, first.name, first.private_address, [first])
-    # If a restore was skipped, mention the node that has etcd data in the progress message. If its
-    # etcd has no quorum, this wait times out, and that data is what blocks the restore.
     wait_for(
-        f"etcd with its data on {data_holder}" if props.restore_from and data_holder else "etcd",
+        "etcd",
         props.urn,
         ETCD_TIMEOUT,
         # After a bootstrap, check only the first control plane. The others wait to join it.
@@ -282,7 +303,7 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
         revive=lambda: revive_kubelet(machine, props.urn),
         fix=lambda: "" if props.restore_from else missing_images_advice(machine),
     )
-    if props.restore_from and data_holder is None:
+    if props.restore_from:
         # Wait for all members here: if a restore reuses the existing servers, no other resource
         # waits for them.
         wait_until(

@@ -55,6 +55,12 @@ class BootstrapProps(ClusterAccess):
     """Names of the control planes whose servers are not attached to the subnet."""
     restore_from: str | None = None
     """The etcd snapshot to restore if no control plane has data."""
+    used_snapshot: str | None = None
+    """Takes the place of `restore_from` once an update has finished with it."""
+    request: str | None = None
+    """Identifies the value of `backup.restoreFrom`, and the content of its file."""
+    earlier_label: str | None = None
+    """The servers' label of a restore, as the last update without that setting saw it."""
     moved_from: Sequence[str] | None = None
     """In a migration, the addresses of the old control planes, which must be off for a restore."""
     contact: str | None = None

@@ -1,15 +1,21 @@
 """Check that the cluster from which an etcd snapshot was taken is off before the restore."""
 
+import base64
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from itertools import compress
+
+from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.common.facts.naming import LABEL_ROLE, ROLE_CONTROL_PLANE
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
+from oxide_components.provider.backups.snapshot_contents import server_ids
 from oxide_components.provider.hetzner.ownership import belongs
 from oxide_components.provider.hetzner.project import Project, public_address
 from oxide_components.provider.run_data.handovers import Handovers
@@ -32,7 +38,7 @@ def running_refusal(
             # Probe it: the address is in another project, or is a load balancer or a DNS name.
             return _answers(address)
         is_own = belongs(server.labels, cluster_name, run.shared(Handovers, cluster_name).uid())
-        return not is_own and server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
+        return not is_own and _is_on(server)
 
     # A new control plane can reuse an old IP.
     asked = [address for address in addresses if address not in own]
@@ -46,21 +52,63 @@ def running_refusal(
         f"{servers[address].name} ({address})" if address in servers else address
         for address in running
     )
+    return _still_running(names, "hcloud server poweroff NAME")
+
+
+def refuse_running_source(
+    servers: Sequence[BoundServer], cluster_name: str, snapshot: str, talos_ca: str
+) -> None:
+    """
+    Raise OxideError if the snapshot's cluster has running servers beside the new cluster's.
+
+    Those are the snapshot's Nodes, even behind a firewall, and the control planes that have a
+    certificate from `talos_ca`, even if they are newer than the snapshot.
+    """
+    node_ids = server_ids(snapshot)
+
+    def is_old(server: BoundServer) -> bool:
+        if belongs(server.labels, cluster_name, None) or not _is_on(server):
+            return False
+        if server.id in node_ids:
+            return True
+        address = public_address(server)
+        is_control_plane = server.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE
+        return bool(is_control_plane and address and _answers(address, talos_ca))
+
+    with ThreadPoolExecutor() as pool:
+        running = list(compress(servers, pool.map(is_old, servers)))
+    if running:
+        commands = " && ".join(f"hcloud server shutdown {server.id}" for server in running)
+        raise OxideError(_still_running((server.name for server in running), commands))
+
+
+def _still_running(names: Iterable[str], command: str) -> str:
     return (
         f"the snapshot was taken from a cluster that is still running: {', '.join(names)}. The "
         "two clusters would compete for the same volumes and load balancers. Power off all "
-        "servers of the old cluster (`hcloud server poweroff NAME`), then run `pulumi up` again"
+        f"servers of the old cluster (`{command}`), then run `pulumi up` again"
     )
 
 
-def _answers(address: str) -> bool:
-    """Try a TLS handshake, because a load balancer accepts TCP connections even without targets."""
-    anybody = ssl.create_default_context()
-    anybody.check_hostname = False
-    anybody.verify_mode = ssl.CERT_NONE
+def _is_on(server: BoundServer) -> bool:
+    return server.status not in (server.STATUS_OFF, server.STATUS_DELETING)
+
+
+def _answers(address: str, talos_ca: str | None = None) -> bool:
+    """
+    Try a TLS handshake, because a load balancer accepts TCP connections even without targets.
+
+    With `talos_ca`, a certificate in Base64, only a node of that CA counts.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    if talos_ca:
+        context.load_verify_locations(cadata=base64.b64decode(talos_ca).decode())
+    else:
+        context.verify_mode = ssl.CERT_NONE
     try:
         with socket.create_connection((address, TALOS_API_PORT), ANSWER_TIMEOUT) as connection:
-            anybody.wrap_socket(connection).close()
+            context.wrap_socket(connection).close()
     except OSError:
         return False
     return True

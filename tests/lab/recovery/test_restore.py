@@ -103,11 +103,10 @@ def test_a_damaged_snapshot_is_rejected_before_anything_is_touched(
 
 def test_restore_from_does_not_change_a_running_cluster(stack: Stack, before: Fingerprint) -> None:
     stack.set("backup.restoreFrom", SNAPSHOT)
-    run = stack.up()
+    run = stack.run("up", "--yes")
 
-    assert (
-        "nothing was restored by this run, because restore-cp-1 already has etcd data" in run.text
-    )
+    assert run.code != 0
+    assert "nothing was restored from ./etcd.db, because restore-cp-1 still has etcd" in run.text
     assert "pulumi config rm --path backup.restoreFrom" in run.text
     assert VERIFIED in run.text
     assert "lost" in _config_maps(stack)
@@ -286,8 +285,6 @@ def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost
     )
     lost = _fingerprint(stack).secrets
     passphrase = _passphrase(stack)
-    # The lab distinguishes clusters by their CAs.
-    stack.discard()
     successor = new_stack(
         "heir",
         controlPlanes="1",
@@ -300,6 +297,11 @@ def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost
     _set_bucket(successor, storage)
     (successor.project / "key.txt").write_text(f"# public key: {KEY.to_public()}\n{KEY}\n")
     (successor.project / "secrets.yaml").write_text(saved.stdout)
+    refused = successor.run("up", "--yes")
+    assert refused.code != 0
+    assert VERIFIED in refused.text
+    assert "still running: restore-cp-" in refused.text
+    stack.discard()
     successor.up()
 
     secret = json.loads(successor.kubectl("get", "secret", "kept", "-o", "json"))["data"]

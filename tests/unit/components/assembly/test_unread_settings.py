@@ -3,7 +3,6 @@
 import re
 import shutil
 
-import pulumi
 import pytest
 import yaml
 
@@ -11,7 +10,6 @@ from oxide_components import ClusterConfig, testing
 from oxide_components.components.assembly.unread_settings import differing_settings
 from oxide_components.engine.history import PREVIOUS_HISTORY
 from tests.support import ROOT
-from tests.support.etcd_files import SNAPSHOT
 from tests.support.recipes import code
 
 (COMPOSED,) = code((ROOT / "README.md").read_text(), "python")
@@ -95,20 +93,3 @@ def test_project_defaults_are_not_reported_as_unread(tmp_path):
     shutil.copy(ROOT / "Pulumi.yaml", tmp_path)
 
     assert _differences({"controlPlanes": 3, "workers": 5}, {"control_planes": 1}) == ["workers"]
-
-
-@pytest.mark.parametrize("is_passed", [False, True])
-def test_an_existing_cluster_confirms_a_snapshot_or_warns_that_it_is_ignored(
-    tmp_path, monkeypatch, is_passed
-):
-    messages = []
-    monkeypatch.setattr(pulumi.log, "info", lambda text, *_, **__: messages.append(text))
-    (tmp_path / "etcd.db").write_bytes(SNAPSHOT if is_passed else SNAPSHOT[:-1])
-    backup = '"backup": {"restore_from": "./etcd.db"}, ' if is_passed else ""
-    (tmp_path / "__main__.py").write_text(COMPOSED.replace('"count": 3', f'{backup}"count": 1'))
-    mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": "earlier"}})
-
-    run = testing.run("__main__.py", config={"backup": {"restoreFrom": "./etcd.db"}}, mocks=mocks)
-
-    assert ("Snapshot verified: ./etcd.db" in str(messages)) == is_passed
-    assert ("argument ControlPlane.backup.restore_from" in str(run.warnings)) != is_passed

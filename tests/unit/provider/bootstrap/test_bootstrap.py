@@ -100,7 +100,8 @@ class FakeHetzner:
 
 def _server(id_: str, address: str) -> Any:
     ipv4 = SimpleNamespace(ip=address) if address else None
-    return SimpleNamespace(id=int(id_), status="running", public_net=SimpleNamespace(ipv4=ipv4))
+    public_net = SimpleNamespace(ipv4=ipv4)
+    return SimpleNamespace(id=int(id_), status="running", public_net=public_net, labels={})
 
 
 def _set_hetzner_servers(monkeypatch: pytest.MonkeyPatch, ids: dict[int, str] | None) -> None:
@@ -524,17 +525,16 @@ def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalo
 
 
 @pytest.mark.parametrize("member", [1, 2, 3])
-def test_the_restore_is_skipped_if_the_only_reachable_node_has_etcd_data(
-    talos: FakeTalos, messages: list[str], member: int
+def test_the_restore_fails_if_the_only_reachable_node_has_etcd_data(
+    talos: FakeTalos, member: int
 ) -> None:
     unreachable: dict[int, bool | None] = {1: None, 2: None, 3: None}
     talos.answer(_answers({**unreachable, member: True}))
 
-    DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+    with pytest.raises(OxideError, match=f"nothing was restored .* demo-cp-{member} still has"):
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
     assert talos.calls("bootstrap") == []
-    assert "nothing was restored" in messages[0]
-    assert f"demo-cp-{member} already has etcd data" in messages[0]
 
 
 @pytest.mark.parametrize("unreachable", [1, 2, 3])
@@ -554,7 +554,7 @@ def test_a_restore_names_the_node_whose_existing_etcd_data_does_not_start(talos:
     answers["10.0.0.12 etcd members"] = "error: etcdserver: no leader"
     talos.answer(answers)
 
-    with pytest.raises(OxideError, match="etcd with its data on demo-cp-2 after"):
+    with pytest.raises(OxideError, match="demo-cp-2 still has etcd data"):
         DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
 
 
@@ -649,6 +649,7 @@ def test_a_refresh_accepts_a_newer_server_without_a_public_ip(
 
 
 @pytest.mark.parametrize("restoring", [{}, {"restore_from": "./etcd.db"}])
+@pytest.mark.usefixtures("talos")
 def test_the_error_for_servers_missing_from_the_state_advises_oxide_recover(
     monkeypatch: pytest.MonkeyPatch, restoring: dict[str, str]
 ) -> None:
@@ -776,7 +777,7 @@ def test_restore_from_causes_a_bootstrap_diff_but_new_servers_do_not(messages: l
     assert provider.diff("demo", _props(), _on_servers("1", "2", "3")).changes is False
     assert messages == []
     assert provider.diff("demo", _restoring(), _restoring()).changes is True
-    assert "restored from ./etcd.db, unless a control plane already has etcd data" in messages[0]
+    assert "will be restored from ./etcd.db" in messages[0]
 
 
 def _replacement_probe(*replaced: int) -> dict[str, Any]:

@@ -1,5 +1,6 @@
 """A restore is rejected while the snapshot's source cluster is still running."""
 
+import base64
 import datetime
 import ssl
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from hcloud.servers import Server
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.talos.key_pairs import new_authority
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import old_cluster
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
@@ -24,11 +26,17 @@ from tests.support.fakes.servers.serving import serving
 OLD = "127.0.0.1"
 
 
+@pytest.fixture(autouse=True)
+def _snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("etcd.db").write_bytes(b'\x1a\x0bhcloud://42*\x00 {"providerID":"hcloud://43"}')
+
+
 @pytest.fixture
 def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServer]:
     """A TLS server that, like the Talos API, presents its own certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([])
+    name = x509.Name.from_rfc4514_string("O=talos")
     now = datetime.datetime.now(datetime.UTC)
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
@@ -43,6 +51,7 @@ def talos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HTTPServe
         serialization.NoEncryption(),
     )
     file.write_bytes(private + certificate.public_bytes(serialization.Encoding.PEM))
+    (tmp_path / "ca.pem").write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(file)
     server = HTTPServer((OLD, 0), BaseHTTPRequestHandler)
@@ -127,3 +136,37 @@ def test_an_old_server_that_hetzner_lists_as_running_blocks_the_restore(
     assert ["still running: old-cp-1 (192.0.2.1). " in refusal for refusal in refusals] == [
         True
     ] * is_running
+
+
+def _source_refusal(
+    talos_ca: str, id_: int = 1, status: str = "running", cluster: str = "old", **labels: str
+) -> str:
+    server: Any = _server(cluster, status)
+    server.id = id_
+    server.labels |= labels
+    try:
+        old_cluster.refuse_running_source([server], "new", "etcd.db", talos_ca)
+    except OxideError as error:
+        return str(error)
+    return ""
+
+
+@pytest.mark.usefixtures("talos")
+def test_a_control_plane_with_the_imported_ca_blocks_a_new_stack() -> None:
+    imported = base64.b64encode(Path("ca.pem").read_bytes()).decode()
+    unrelated = new_authority("talos", "talos")["cert"]
+
+    refusal = _source_refusal(imported, role="control-plane")
+
+    assert "still running: old-cp-1. " in refusal
+    assert "`hcloud server shutdown 1`" in refusal
+    assert _source_refusal(unrelated, role="control-plane") == ""
+    assert _source_refusal(imported, status="off", role="control-plane") == ""
+    # The new stack's own control plane, after a killed update.
+    assert _source_refusal(imported, cluster="new", role="control-plane") == ""
+
+
+def test_a_node_of_the_snapshot_blocks_a_new_stack_without_answering() -> None:
+    assert "`hcloud server shutdown 42`" in _source_refusal("", id_=42)
+    assert _source_refusal("", id_=42, status="off") == ""
+    assert _source_refusal("", id_=43) == ""

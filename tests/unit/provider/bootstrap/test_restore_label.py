@@ -36,7 +36,7 @@ CONTROL_PLANE = {"name": "demo-cp-1", "private_address": "10.0.0.11", "public_ad
 
 
 class Stack:
-    """A stack whose `backup.restoreFrom` is never removed."""
+    """A stack in which an update with etcd data resumes the last restore."""
 
     def __init__(self, hetzner, monkeypatch):
         self.hetzner = hetzner
@@ -93,7 +93,8 @@ def stack(monkeypatch):
 
 
 def test_an_update_that_restores_nothing_changes_no_release(stack):
-    stack.up(has_data=True)
+    with pytest.raises(OxideError, match="nothing was restored"):
+        stack.up(has_data=True)
 
     assert stack.refreshed_description() is None
 
@@ -136,7 +137,7 @@ def test_a_refresh_takes_over_a_corrected_label(stack):
 
 def test_a_restore_by_an_earlier_release_keeps_its_number(stack):
     stack.gate.outputs["restores"] = 2
-    stack.up(has_data=True)
+    stack.gate.up(GATE)
 
     assert stack.refreshed_description() == "Applied by Pulumi. After restore 2"
 
