@@ -357,7 +357,11 @@ def test_a_new_stack_rolls_back_kubernetes_and_keeps_the_applications(new_stack)
     secrets, up, access, unset, *relabelling = command_lines("Restoring into a new stack")
     reader.run(secrets)
     reader.select_snapshot()
+    refused = reader.attempt("pulumi up --skip-preview").stdout
+    assert reader.servers("control-plane") == []
+    advised = re.findall(r"hcloud server shutdown (\d+)", refused)
     for server in old.cloud.servers.get_all(label_selector=f"cluster={old.name}"):
+        assert str(server.id) in advised
         server.shutdown().wait_until_finished()
     reader.run(f"{up}\n{access}\n{unset}")
     network = stack.cloud.networks.get_by_name(stack.name)
