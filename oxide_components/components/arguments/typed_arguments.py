@@ -119,9 +119,8 @@ class CsiDict(ChartDict, total=False):
 
     encrypted_storage_class: bool | None
     """
-    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS.
-    `pulumi destroy` deletes the LUKS passphrase, so save it first if you keep the volumes. Default:
-    `false`.
+    Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS. A
+    destroy that keeps volumes stops until you have saved the passphrase. Default: `false`.
     """
     default_storage_class: str | None
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""

@@ -40,6 +40,7 @@ def declare_cloud_cleanup(cluster: Assembly) -> pulumi.Resource:
             route_prefix_length=config.network.node_cidr_mask_size if has_routes else 0,
             delete_volumes=config.delete_volumes,
             encrypted_volumes=ENCRYPTION in guarded_addons(config),
+            is_protected=config.deletion_protection,
         ),
         # Everything that connects to the cluster waits for this resource, and so for the firewalls.
         # If the operator's IP address has changed, the firewalls allow it by then.

@@ -9,6 +9,7 @@ controllers have created.
 import shlex
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import field
 from functools import cache
 from ipaddress import IPv4Network, ip_address
 
@@ -144,6 +145,8 @@ class CloudCleanupProps(ClusterNetwork):
     """Whether a destroy also deletes the cluster's volumes."""
     encrypted_volumes: bool = False
     """Whether the cluster has a storage class for encrypted volumes."""
+    is_protected: bool | None = field(default=None, compare=False)
+    """The setting `deletionProtection`. `protections` reads it from the inputs of each run."""
 
 
 class Leftovers:

@@ -129,8 +129,7 @@ class CsiAddon(Chart):
     encrypted_storage_class: bool = False
     """
     Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS.
-    `pulumi destroy` deletes the LUKS passphrase, so save it first if you keep the volumes
-    (docs/destroy.md).
+    A destroy that keeps volumes stops until you have saved the passphrase (docs/destroy.md).
     """
     default_storage_class: StorageClass = VOLUMES
     """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
