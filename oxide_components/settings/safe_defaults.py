@@ -6,11 +6,12 @@ apply to a cluster, so the record is only known as an Output.
 """
 
 from collections.abc import Collection
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
-from .schema.settings import Settings
+if TYPE_CHECKING:
+    from .schema.settings import Settings
 
-_S = TypeVar("_S", bound=Settings)
+_S = TypeVar("_S", bound="Settings")
 
 ENCRYPTED_TRAFFIC: Final = "cilium.encryption"
 ENCRYPTED_DISKS: Final = "talos.diskEncryption"
@@ -19,7 +20,7 @@ RETAINED_VOLUMES: Final = "addons.csi.reclaimPolicy"
 SAFE_DEFAULTS: Final = (ENCRYPTED_TRAFFIC, ENCRYPTED_DISKS, RETAINED_VOLUMES)
 
 
-def choices(settings: Settings) -> dict[str, bool]:
+def choices(settings: "Settings") -> dict[str, bool]:
     """Return whether each protection is on, except for those that the settings leave open."""
     chosen = {}
     if settings.cilium.encryption is not None:

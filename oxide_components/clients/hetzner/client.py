@@ -185,7 +185,8 @@ def _request_once(
         # hcloud drops the status of a response that has an error code.
         error.http_status = responses[-1].status_code  # type: ignore[attr-defined]
         raise
-    set_clock(responses[-1].headers.get("Date", ""))
+    for response in responses:
+        set_clock(response.headers.get("Date", ""))
     if method == "GET":
         require_fields(answer)
         add_servers_of_volumes(answer, client)

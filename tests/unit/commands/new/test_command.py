@@ -433,7 +433,7 @@ def test_the_users_settings_take_precedence(
     user.new("--yes", *options)
 
     assert [key for key in first_settings({}) if key not in user.config] == left_out
-    assert (user.config["talos.diskEncryption"] == "false") == ("Encryption" in str(options))
+    assert (user.config.get("talos.diskEncryption") == "false") == ("Encryption" in str(options))
 
 
 def test_the_initial_settings_have_room_for_100_nodes() -> None:
