@@ -166,3 +166,8 @@ def _damage(file: BinaryIO, size: int) -> str:
     for left in range(size - _CHECKSUM, 0, -chunk):
         digest.update(file.read(min(left, chunk)))
     return "" if file.read() == digest.digest() else "is corrupt: its checksum does not match"
+
+
+def is_latest(file: str) -> bool:
+    """Return whether this downloaded file was selected as the newest of a folder."""
+    return file.endswith(f".{LATEST}")

@@ -70,11 +70,6 @@ def snapshot_file(backup: BackupSettings) -> str | None:
     return str(file)
 
 
-def is_latest(file: str) -> bool:
-    """Return whether `snapshot_file` has selected this file as the newest of a folder."""
-    return file.endswith(f".{LATEST}")
-
-
 def verify_snapshot(file: str, cluster_name: str, keys: Mapping[str, str | None]) -> None:
     """Log that the snapshot is from the cluster with these keys. Raise if it certainly is not."""
     is_readable = can_read_secrets(file, keys)

@@ -14,9 +14,8 @@ from typing import Final
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
 from oxide_components.engine.properties import is_known
-from oxide_components.provider.backups.stored_snapshot import is_latest
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.settings.etcd_snapshots import LATEST
+from oxide_components.settings.etcd_snapshots import LATEST, is_latest
 
 from .bootstrap_props import BootstrapProps, Servers
 
