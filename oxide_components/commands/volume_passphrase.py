@@ -11,7 +11,7 @@ from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.teardown.kept_volumes import LABEL_SAVED
+from oxide_components.provider.teardown.kept_volumes import LABEL_SAVED, inherited_volumes
 from oxide_components.provider.teardown.stack_objects import CLOUD_CLEANUP, PASSPHRASE, StackState
 
 from .output.streams import print_unfiltered
@@ -35,7 +35,9 @@ def save_passphrase(pulumi: PulumiCli) -> None:
     file = _write(cluster["cluster_name"], passphrase)
     print_unfiltered(passphrase)
     client = api.client(Accounts(pulumi, deployment).of(cleanup))
-    for volume in Project(cluster["cluster_name"], client).volumes(int(cluster["network_id"])):
+    project = Project(cluster["cluster_name"], client)
+    network_id = int(cluster["network_id"])
+    for volume in (*project.volumes(network_id), *inherited_volumes(project, network_id)):
         volume.update(labels={**volume.labels, LABEL_SAVED: "true"})
     print(f"Saved the passphrase in {file}. Keep it as long as the volumes.", file=sys.stderr)
 

@@ -41,9 +41,8 @@ class Cluster(pulumi.ComponentResource):
 
         cluster = Cluster("prod", {"pod_cidr": "10.0.128.0/17"})
 
-    The arguments are the stack settings in snake_case, and all of them have defaults. Set these two
-    before you create the cluster. By default, it has room for only 32 nodes, and its disks are not
-    encrypted.
+    The arguments are the stack settings in snake_case, and all of them have defaults. Set
+    `pod_cidr` before you create the cluster. By default, it has room for only 32 nodes.
     """
 
     endpoint: pulumi.Output[str]

@@ -32,7 +32,8 @@ class _Users(NamedTuple):
 
 _FREE_VOLUMES = (
     "Keep the setting enabled. If you no longer need their data, delete their PVCs "
-    "(kubectl get pvc -A), and then any of these PersistentVolumes that is retained"
+    "(kubectl get pvc -A), and then the released volumes with the commands that `oxide diagnose` "
+    "prints"
 )
 
 _PASSPHRASE = {"name": ENCRYPTION_SECRET, "namespace": "kube-system"}

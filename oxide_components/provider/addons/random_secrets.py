@@ -5,10 +5,12 @@ volumes, and Cilium's IPsec key.
 
 import base64
 import secrets
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 import pulumi
+from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
@@ -93,9 +95,7 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
             return
         volumes = Project.of(props.run, cluster).volumes(int(network_id))
         if props.run.is_update:
-            # The cluster stays, and can tell which volumes do not need the passphrase.
-            independent = _independent_volumes(props) if volumes else set()
-            kept = [volume for volume in volumes if str(volume.id) not in independent]
+            kept = _dependent_volumes(volumes, props.kubeconfig or "")
         else:
             delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
             kept = kept_volumes(volumes, delete_volumes=delete_volumes)
@@ -103,10 +103,24 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
             raise OxideError(f"{refusal}, then run the same command again")
 
 
-def _independent_volumes(props: PassphraseProps) -> set[str]:
-    """Return the IDs of the volumes whose PersistentVolumes do not use the passphrase."""
+def passphrase_loss(project: Project, kubeconfig: str, urn: str | None) -> str | None:
+    """Report before an update what the deletion of `Passphrase` would refuse at its end."""
+    links = (link for server in project.servers() for link in server.private_net or ())
+    network_ids = {link.network.id for link in links}
+    volumes = [volume for network_id in network_ids for volume in project.volumes(network_id)]
+    kept = _dependent_volumes(volumes, kubeconfig)
+    return passphrase_refusal(kept, project.cluster, read_stack_state(urn)) if kept else None
+
+
+def _dependent_volumes(volumes: Sequence[BoundVolume], kubeconfig: str) -> list[BoundVolume]:
+    """Omit the volumes whose PersistentVolumes do not use the passphrase."""
+    independent = _independent_volumes(kubeconfig) if volumes else set()
+    return [volume for volume in volumes if str(volume.id) not in independent]
+
+
+def _independent_volumes(kubeconfig: str) -> set[str]:
     with suppress(OxideError):
-        api = KubernetesApi(props.kubeconfig or "")
+        api = KubernetesApi(kubeconfig)
         specs = [volume["spec"] for volume in api.items("/api/v1/persistentvolumes")]
         others = [spec for spec in specs if "csi" in spec and not uses_passphrase(spec)]
         return {spec["csi"]["volumeHandle"] for spec in others}

@@ -22,7 +22,8 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.addons.addon_guard import switch_off_refusals
+from oxide_components.provider.addons.addon_guard import ENCRYPTION, switch_off_refusals
+from oxide_components.provider.addons.random_secrets import passphrase_loss
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.connection import missing_images_advice
 from oxide_components.provider.nodes.polling import no_server_reason, wait_for
@@ -62,7 +63,11 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         _announce_renewal(olds, news)
         # If a preview changes the control planes, the new kubeconfig is unknown. Use the old one.
         kubeconfig = news.kubeconfig if is_known(news.kubeconfig) else olds.kubeconfig
-        return switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
+        refusals = switch_off_refusals(olds.addons, news.addons, kubeconfig) if kubeconfig else []
+        if refusals or ENCRYPTION not in olds.addons or ENCRYPTION in news.addons:
+            return refusals
+        loss = passphrase_loss(Project.of(news.run, news.cluster_name), kubeconfig, news.urn)
+        return [loss] if loss else []
 
     def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
         # `check` cannot stop the update, because it does not get the outputs of a refresh.

@@ -33,7 +33,7 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork
-from .kept_volumes import deletes_volumes, kept_volumes, passphrase_refusal
+from .kept_volumes import deletes_volumes, inherited_volumes, kept_volumes, passphrase_refusal
 from .missing_objects import missing_objects
 from .stack_objects import (
     PASSPHRASE,
@@ -253,6 +253,7 @@ def _lost_passphrase(project: Project, props: DestroyGuardProps, state: StackSta
         return []
     delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
     kept = kept_volumes(project.volumes(int(props.network_id)), delete_volumes=delete_volumes)
+    kept += inherited_volumes(project, int(props.network_id))
     refusal = passphrase_refusal(kept, props.cluster_name, state)
     return [refusal] if refusal else []
 

@@ -13,6 +13,7 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.errors import listed
 from oxide_components.provider.hetzner.deletion_refusals import is_protected
+from oxide_components.provider.hetzner.project import Project
 
 from .stack_objects import CLOUD_CLEANUP, StackState
 from .verify_objects import is_test_volume
@@ -28,6 +29,14 @@ def kept_volumes(volumes: Iterable[BoundVolume], *, delete_volumes: bool) -> lis
         for volume in volumes
         if is_protected(volume) or not (delete_volumes or is_test_volume(volume))
     ]
+
+
+def inherited_volumes(project: Project, network_id: int) -> list[BoundVolume]:
+    """Return the attached PVC volumes that still have the labels of an earlier cluster."""
+    own = {volume.id for volume in project.volumes(network_id)}
+    others = [volume for volume in project.all("volume", "pv-name") if volume.id not in own]
+    servers = {server.id for server in project.servers()} if others else set()
+    return [volume for volume in others if volume.server and volume.server.id in servers]
 
 
 def deletes_volumes(state: StackState, urn: str | None, *, default: bool) -> bool:

@@ -20,12 +20,16 @@ from oxide_components.errors import OxideError
 from oxide_components.plugin import check_destroy
 from oxide_components.provider.addons import random_secrets
 from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle, PassphraseProps
+from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
+from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.provider.teardown.destroy_guard import (
     DestroyGuardLifeCycle,
     DestroyGuardProps,
 )
+from tests.support.certificates import kubeconfig
+from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 from tests.support.fakes.pulumi.engine_command import set_engine_command
-from tests.support.hetzner_steps import client, new_network
+from tests.support.hetzner_steps import client, new_network, new_server
 
 PASSPHRASE = "planted-passphrase"
 SECRET_REFERENCE = {"name": "hcloud-csi-encryption", "namespace": "kube-system"}
@@ -224,3 +228,37 @@ def test_an_update_deletes_the_passphrase_only_if_no_volume_may_need_it(
     stack.run.is_update = True
 
     assert bool(stack.refusals("up")[1]) == is_refused
+
+
+def test_an_attached_volume_with_the_labels_of_the_restored_cluster_needs_the_passphrase(stack):
+    labels = {"cluster": "older", "network": "1", "pv-name": "pvc"}
+    volume = stack.add_volume(**labels)
+    bystander = stack.add_volume("pvc-2", **labels)
+    neighbor = new_server(stack.cloud, "older-cp-1", labels={"cluster": "older"})
+    bystander.attach(neighbor).wait_until_finished()
+    assert stack.refusals() == ["", ""]
+    volume.attach(new_server(stack.cloud, "lab-cp-1")).wait_until_finished()
+
+    refusal, _ = stack.refusals()
+
+    assert "may need it: pvc-1. " in refusal
+    assert main(_advice(refusal)) == 0
+    assert stack.refusals() == ["", ""]
+    assert stack.cloud.volumes.get_by_id(bystander.id).labels == labels
+
+
+def test_disabling_the_driver_stops_before_the_update_if_a_volume_has_no_pv(stack, monkeypatch):
+    new_server(stack.cloud, "lab-cp-1", networks=[stack.cloud.networks.get_by_name("lab")])
+    monkeypatch.setattr(random_secrets.KubernetesApi, "__init__", lambda *_, **__: None)
+    monkeypatch.setattr(random_secrets.KubernetesApi, "items", lambda *_: [])
+    inputs = with_placeholders(ApiGateProps, {"cluster_name": "lab", "kubeconfig": kubeconfig(300)})
+    news = load(ApiGateProps, {**inputs, "run": stack.run})
+    olds = replace(news, addons=["csi", "csi.encryptedStorageClass"])
+    stack.start("up")
+    assert ApiGateLifeCycle().check(olds, news) == []
+    stack.add_volume()
+
+    (refusal,) = ApiGateLifeCycle().check(olds, news)
+
+    assert main(_advice(refusal)) == 0
+    assert ApiGateLifeCycle().check(olds, news) == []
