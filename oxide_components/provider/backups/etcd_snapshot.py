@@ -44,12 +44,7 @@ def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
     bucket = props.etcd_snapshot_bucket
     if activity.has_etcd_snapshot or not (directory or bucket):
         return
-    if not bucket and os.environ.get("RUNNER_ENVIRONMENT") == "github-hosted":
-        raise OxideError(
-            "backup.bucket is not set, so the change cannot start: its etcd snapshot would be lost "
-            "with this GitHub runner. Set the bucket (docs/backups.md), or run `pulumi up` on your "
-            "own computer"
-        )
+    refuse_hosted_runner(props)
     if directory:
         make_directory(directory)
     log_progress(props.urn, "taking an etcd snapshot")
@@ -69,6 +64,17 @@ def take_once(talosctl: Talosctl, props: SnapshotInputs) -> None:
             places.append(_upload(file, bucket, scratch))
     activity.has_etcd_snapshot = True
     log_info(props.urn, f"etcd snapshot: {', '.join(places)}")
+
+
+def refuse_hosted_runner(props: SnapshotInputs) -> None:
+    """Raise if the only copy of the snapshot would be on a disk that is deleted after the job."""
+    is_local_only = props.etcd_snapshot_directory and not props.etcd_snapshot_bucket
+    if is_local_only and os.environ.get("RUNNER_ENVIRONMENT") == "github-hosted":
+        raise OxideError(
+            "backup.bucket is not set, so the change cannot start: its etcd snapshot would be lost "
+            "with this GitHub runner. Set the bucket (docs/backups.md), or run `pulumi up` on your "
+            "own computer"
+        )
 
 
 def make_directory(directory: str) -> None:

@@ -52,6 +52,7 @@ def prepare(node: ManagedNode) -> None:
         is_down and all(node.health.etcd_reason(endpoint.name) for endpoint in endpoints)
     ):
         return
+    etcd_snapshot.refuse_hosted_runner(node.props)
     # A downgrade converts etcd's data first, so that both etcd versions can restore the snapshot.
     node.record(Do.PREPARE)
     what = f"etcd to be ready for Talos {version}"

@@ -369,6 +369,22 @@ def test_a_rollback_takes_its_snapshot_after_the_etcd_downgrade(
     assert etcd_versions == [Minor(3, 6)]
 
 
+def test_a_rollback_on_a_hosted_runner_stops_before_the_etcd_downgrade(
+    upgraded: RunningCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("RUNNER_ENVIRONMENT", "github-hosted")
+    olds = upgraded.props("demo-cp-1", **NEWER)
+
+    _, reason = _failed_upgrade(upgraded, "demo-cp-1", olds, **OLD, etcd_snapshot_directory="kept")
+
+    assert "backup.bucket is not set" in reason
+    assert upgraded.fake.etcd.target is None
+
+    # The user has turned snapshots off.
+    _change_version(upgraded, "demo-cp-1", NEWER, OLD)
+    assert upgraded.fake.versions["demo-cp-1"] == "v1.13.9"
+
+
 def test_a_rollback_that_a_killed_run_has_begun_resumes(upgraded: RunningCluster) -> None:
     upgraded.fake.etcd.downgrade("enable", "3.6")
     _change_version(upgraded, "demo-cp-1", NEWER, OLD)
