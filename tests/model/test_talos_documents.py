@@ -3,7 +3,10 @@
 from dataclasses import dataclass, replace
 from typing import Any
 
+import pytest
+
 from oxide_components.provider.backups import etcd_snapshot
+from oxide_components.provider.nodes.resources import node as node_resource
 
 from .advice import advice_in
 from .desired_settings import ClusterSpec, Pool
@@ -147,3 +150,63 @@ def test_an_encrypted_control_plane_gets_a_snapshot_before_a_new_type(monkeypatc
 
     assert (types, server.type) == (["cx33"], "cx43")
     assert any("server's UUID" in message for message in life.messages)
+
+
+ENCRYPTED = replace(NEW, enabled=("diskEncryption",))
+LARGER = replace(ENCRYPTED, pools={"worker": Pool(count=1, type=1)})
+
+
+def _refused_type_change(life: Life) -> list[str]:
+    life.world.local_volumes.add(WORKER)
+    life.world.touched.clear()
+    run = life.engine.up(declared_goals(LARGER.settings()))
+    assert f"{WORKER} stays cx33: the data of PVC default/local-{WORKER}" in str(run.failures)
+    assert life.world.touched == []
+    return list(run.failures.values())
+
+
+@pytest.mark.parametrize("is_previewed", [True, False])
+def test_local_data_keeps_the_type_of_an_encrypted_node(is_previewed, monkeypatch) -> None:
+    life = _started(ENCRYPTED)
+    if not is_previewed:
+        monkeypatch.setattr(node_resource, "_refuse_locked_data", lambda *_: None)
+
+    _refused_type_change(life)
+    assert life.engine.last.refused == is_previewed
+
+    assert life.engine.up(declared_goals(ENCRYPTED.settings())).ok
+    assert _boots(life) == [1, 1]
+    life.check_idempotent()
+
+
+def test_the_printed_commands_allow_the_type_change() -> None:
+    life = _started(ENCRYPTED)
+    for advice in advice_in(_refused_type_change(life)):
+        advice.follow(life)
+
+    _up(life, LARGER)
+
+    assert life.world.server_named(WORKER).type == "cx43"
+
+
+def test_local_data_does_not_keep_an_encrypted_node_from_changing_back() -> None:
+    life = _started(ENCRYPTED)
+    _up(life, LARGER)
+    life.world.local_volumes.add(WORKER)
+
+    _up(life, ENCRYPTED)
+
+    assert life.world.server_named(WORKER).type == "cx33"
+
+
+@pytest.mark.parametrize("case", ["off", "not encrypted yet"])
+def test_local_data_does_not_keep_the_type_of_other_nodes(case: str) -> None:
+    life = _started(ENCRYPTED if case == "off" else NEW)
+    _up(life, ENCRYPTED)
+    life.world.local_volumes.add(WORKER)
+    if case == "off":
+        life.world.server_named(WORKER).on = False
+
+    _up(life, LARGER)
+
+    assert life.world.server_named(WORKER).type == "cx43"

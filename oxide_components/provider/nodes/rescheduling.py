@@ -215,16 +215,21 @@ class Placement:
         if not self.local_data:
             return None
         nodes = sorted({*self.local_data.values()})
+        return (
+            f"The data of {listed([*self.local_data])} would be erased: it is on the local disk of "
+            f"{listed(nodes)}, regardless of any reclaim policy. To keep the data, keep the node "
+            f"or copy the data elsewhere. To discard it, run {self.release_commands()}"
+        )
+
+    def release_commands(self) -> str:
+        """Return the commands after which the nodes have no local data."""
+        nodes = sorted({*self.local_data.values()})
         steps = []
         if registered := [node for node in nodes if node not in self.unregistered]:
             steps.append(self._drain_command(registered))
         if deletions := [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]:
             steps.append(listed(deletions))
-        return (
-            f"The data of {listed([*self.local_data])} would be erased: it is on the local disk of "
-            f"{listed(nodes)}, regardless of any reclaim policy. To keep the data, keep the node "
-            f"or copy the data elsewhere. To discard it, run {', then '.join(steps)}"
-        )
+        return ", then ".join(steps)
 
     def let_wait(self, pods: Sequence[Verdict]) -> str:
         """

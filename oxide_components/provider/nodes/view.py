@@ -78,6 +78,8 @@ class NodeView:
     # Hetzner
     power: Power | None = None
     server_type: str | None = None
+    first_type: str = ""
+    """The type with which the server was created. Only the state has it."""
     server_id: str = ""
     is_protected: bool = False
     journal: Entry | None = None

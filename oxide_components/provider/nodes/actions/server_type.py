@@ -21,6 +21,7 @@ from oxide_components.common.process.progress import (
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups import etcd_snapshot
 from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
+from oxide_components.provider.nodes import disk_key
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.server_type_checks import obstacles
 
@@ -38,6 +39,7 @@ _CHANGE_TIME = 60
 
 def prepare(node: ManagedNode) -> None:
     checked(node)
+    disk_key.refuse_type_change(node.api, node.view, node.wanted)
     # The disk's key can depend on the server's UUID, which may change with the type.
     if node.endpoint and not node.view.is_down and encrypted_volumes(node.view.config or ""):
         etcd_snapshot.take_once(node.talosctl, node.props)

@@ -16,6 +16,7 @@ from oxide_components.provider.nodes.config_keys import (
     is_unnoticed,
     keys_for_reboot,
 )
+from oxide_components.provider.nodes.disk_key import depends_on_uuid
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.steps import (
@@ -113,7 +114,7 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
 @never_failing()
 def warn_of_type_change(node: NodeInputs, config: str) -> None:
     """Warn if the disk's key depends on the server's UUID, which may change with the type."""
-    if "nodeID" in config and encrypted_volumes(config):
+    if depends_on_uuid(config):
         log_warning(
             node.urn,
             f"{node.node_name} may be unable to unlock its disk after the type change. The disk's "

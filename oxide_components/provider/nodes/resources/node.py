@@ -24,6 +24,7 @@ from oxide_components.provider.hetzner.server_losses import warn_of_losses
 from oxide_components.provider.hetzner.server_types import refuse_unchecked_replacement
 from oxide_components.provider.nodes import (
     config_change,
+    disk_key,
     extensions,
     journal,
     older_releases,
@@ -40,7 +41,7 @@ from oxide_components.provider.nodes.preview.announcement import (
 )
 from oxide_components.provider.nodes.preview.removals import quick_placement
 from oxide_components.provider.nodes.preview.restarts import announce_repairs, preview_restart
-from oxide_components.provider.nodes.rescheduling import Change
+from oxide_components.provider.nodes.rescheduling import Change, LeftBehindError
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.steps import config_changes, needs_type
 from oxide_components.provider.nodes.view import NodeView
@@ -109,6 +110,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         _announce(news, description, effect)
         if touches_node and effect != Effect.CREATED:
             _preview_effects(news, effect)
+            _refuse_locked_data(olds, news)
         return True
 
     def create(self, props: NodeProps) -> NodeProps:
@@ -230,6 +232,29 @@ def _preview_effects(props: NodeProps, effect: Effect) -> None:
     health = handovers.previewed_health(props.node_name)
     if effect.takes_out and (health is None or not health.looks_down):
         preview_restart(props)
+
+
+def _refuse_locked_data(olds: NodeProps, news: NodeProps) -> None:
+    """Reject a risky type change of a node that is known to be up. Its turn checks again."""
+    if not (needs_type(olds.view, news.wanted) and disk_key.depends_on_uuid(olds.reached.config)):
+        return
+    values = news.cluster_name, news.kubeconfig, news.server_type
+    if not (news.is_from_program and all(map(is_known, values))):
+        return
+    health = Handovers.of(news).previewed_health(news.node_name)
+    if health is None or health.looks_down:
+        return
+    # Ask the node: the state also has an encryption that takes effect only on a new disk.
+    observed = replace(_observe(news), recorded=olds.view)
+    if not needs_type(observed, news.wanted):
+        return
+    try:
+        api = KubernetesApi(news.kubeconfig, QUICK_API_TIMEOUT)
+        disk_key.refuse_type_change(api, observed, news.wanted)
+    except LeftBehindError:
+        raise
+    except OxideError:
+        return
 
 
 def _announce_first_update(props: NodeProps) -> None:

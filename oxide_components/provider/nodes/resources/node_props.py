@@ -87,6 +87,7 @@ class NodeProps(NodeInputs):
             is_control_plane=self.is_control_plane,
             power=Power.ON,
             server_type=self.server_type,
+            first_type=self.made_as,
             config=unpack(self.machine_configuration),
             talos_version=self.talos_version,
             schematic=self.schematic_id,
