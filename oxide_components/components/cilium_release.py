@@ -197,8 +197,8 @@ def _gateway_api(cluster: Assembly) -> pulumi.Resource:
         version=cast_input(computed(gateway_api_of, cluster.identity.cilium_version)),
         manifest=manifest and cast_input(cluster.config.stored("cilium", manifest)),
         digest=digest(manifest),
-        kubeconfig=cast_input(cluster.control_plane.provider_kubeconfig),
-        restores=cast_input(restore_count(cluster.control_plane.provider_kubeconfig)),
+        kubeconfig=cast_input(cluster.control_plane.current_kubeconfig),
+        restores=cast_input(restore_count(cluster.control_plane.current_kubeconfig)),
     )
     return GatewayApi(cluster.scope.name("gateway-api"), props, cluster.scope.options())
 
@@ -247,7 +247,7 @@ def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
         chart=config.stored("cilium", config.cilium.chart),
         repository=config.cilium.address and config.stored("cilium", config.cilium.address),
         timeout=config.cilium.timeout,
-        kubeconfig=cluster.control_plane.provider_kubeconfig,
+        kubeconfig=cluster.control_plane.current_kubeconfig,
         take_ownership=bool(config.backup.restore_from),
         metadata_access=[
             {"namespace": access.namespace, "labels": dict(access.labels)}

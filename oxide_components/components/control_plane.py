@@ -8,7 +8,7 @@ config from `TalosSecrets`, and passes it to a Hetzner server as `user_data` (`s
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, NotRequired, Self
 
 import pulumi
@@ -240,7 +240,7 @@ class ControlPlane(Part):
         bootstrap = self._declare_bootstrap(args)
         self._declare_targets(args, bootstrap)
         self._declare_access(args, bootstrap, [node.name for node in all_nodes])
-        self.rollout = replace(rollout, kubeconfig=cast_input(self.provider_kubeconfig))
+        self.rollout = replace(rollout, kubeconfig=cast_input(self.current_kubeconfig))
         self.register_outputs(
             {
                 "endpoint": self.endpoint,
@@ -423,8 +423,12 @@ class ControlPlane(Part):
         self.has_checked_address = access.has_checked_address
         name = args["cluster"]["name"]
         cluster = GuardedCluster(name=name, kubeconfig=access.kubeconfig, gate=access.gate)
-        self.kubeconfig = self.provider_guard.guard(self, cluster)
-        self.provider_kubeconfig = access.provider_kubeconfig
+        self.provider_guard.guard(cluster)
+        for_program = partial(self.provider_guard.for_program, self, cluster)
+        self.kubeconfig = for_program("kubeconfig", access.kubeconfig)
+        self.provider_kubeconfig = for_program("provider_kubeconfig", access.provider_kubeconfig)
+        # Oxide's own resources get the kubeconfig that is never held back.
+        self.current_kubeconfig = access.provider_kubeconfig
         self.endpoint = access.endpoint
 
 

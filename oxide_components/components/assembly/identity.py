@@ -37,6 +37,12 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
     if outputs:
         options = options.merge(pulumi.ResourceOptions(depends_on=outputs))
     options = options.merge(announce_permanent(config, scope.parent))
+    if (generation := config.credentials.generation) > 1:
+        # Check first: once the identity has recorded a generation, it cannot be lowered.
+        plane = cluster.control_plane
+        check = plane.provider_guard.refuse_rotation(plane, config.cluster_name, generation)
+        checked: pulumi.Output[Any] = pulumi.Output.from_input(check)
+        options = options.merge(pulumi.ResourceOptions(depends_on=[checked]))
     args: Any = {
         **resource_args.identity(config, profiles),
         "pools_so_far": cluster.pools_so_far,

@@ -21,7 +21,7 @@ def declare_provider(cluster: Assembly) -> pulumi.ResourceOptions:
     plane = cluster.control_plane
     provider = kubernetes.Provider(
         cluster.scope.name("kubernetes"),
-        kubeconfig=without_dependencies(plane.provider_kubeconfig),
+        kubeconfig=without_dependencies(plane.current_kubeconfig),
         # Without a fixed identifier, a renewed kubeconfig would make Pulumi replace all resources
         # of this provider.
         cluster_identifier=cluster.config.cluster_name,
@@ -59,7 +59,7 @@ def offer_to_applications(
     applications = Applications(
         cluster_name=cluster.config.cluster_name,
         scope=cluster.scope,
-        kubeconfig=plane.provider_kubeconfig,
+        kubeconfig=plane.current_kubeconfig,
         has_checked_address=plane.has_checked_address,
         gate=plane.gate,
         account=cluster.account,
@@ -73,7 +73,7 @@ def offer_to_applications(
 def declare_cloud_controller(cluster: Assembly) -> Addons:
     """Return the object that declares the other add-ons later."""
     network_id = cluster.network.network_id
-    kubeconfig = cluster.control_plane.provider_kubeconfig
+    kubeconfig = cluster.control_plane.current_kubeconfig
     rollouts = Rollouts(cluster.config, cluster.nodes, cluster.control_plane.rollout, cluster.scope)
     addons = Addons(
         cluster.config, network_id, cluster.in_cluster, kubeconfig, rollouts, cluster.scope
@@ -84,7 +84,7 @@ def declare_cloud_controller(cluster: Assembly) -> Addons:
 
 def declare_running_versions(cluster: Assembly) -> RunningVersions:
     name = cluster.scope.name("running-versions")
-    kubeconfig = cluster.control_plane.provider_kubeconfig
+    kubeconfig = cluster.control_plane.current_kubeconfig
     return RunningVersions(
         name, cluster.identity, cluster.nodes, kubeconfig, cluster.scope.options()
     )

@@ -183,3 +183,76 @@ def test_a_program_without_a_provider_of_its_own_does_not_read_the_state(monkeyp
     monkeypatch.setattr(provider_guard, "_state", None)
 
     testing.run(lambda: (_cluster(), compose("b")))
+
+
+@pytest.mark.parametrize("user", ["admin@", "ci@"])
+def test_a_provider_in_an_apply_is_guarded(state, previous, user):
+    def declare(text: str) -> None:
+        kubernetes.Provider("own", kubeconfig=text.replace("admin@", user))
+        kubernetes.Provider("other", kubeconfig=OTHER_CLUSTERS)
+
+    def program():
+        _record(state, KUBERNETES_PROVIDER, "own", kubeconfig=previous)
+        _cluster().kubeconfig.apply(declare)
+
+    stack = testing.run(program)
+
+    assert stack.named("own").inputs["clusterIdentifier"] == "c"
+    assert stack.named("own").inputs["kubeconfig"] == previous
+    assert "clusterIdentifier" not in stack.named("other").inputs
+
+
+def _in_component(state, previous, *, has_identifier, generation=1, recorded_generation=1):
+    def program():
+        plane_path = "my:index:Platform$oxide:index:ControlPlane"
+        _record(state, plane_path, "c-cp", provider_kubeconfig=previous)
+        identity = {"cluster_name": "c", "generation": recorded_generation}
+        _record(state, "oxide:index:ClusterIdentity", "c-identity", **identity)
+        identifier = {"clusterIdentifier": "c"} if has_identifier else {}
+        _record(state, KUBERNETES_PROVIDER, "own", kubeconfig=previous, **identifier)
+        inside = pulumi.ResourceOptions(parent=pulumi.ComponentResource("my:index:Platform", "p"))
+        plane = compose(plane={"credentials": {"generation": generation}}, plane_options=inside)
+        kubernetes.Provider("own", kubeconfig=plane.provider_kubeconfig, opts=inside)
+
+    return testing.run(program)
+
+
+@pytest.mark.parametrize("has_identifier", [False, True])
+def test_the_provider_kubeconfig_is_held_only_for_the_program(state, previous, has_identifier):
+    stack = _in_component(state, previous, has_identifier=has_identifier)
+
+    providers = stack.of_type(KUBERNETES_PROVIDER)
+    assert len(providers) > 1
+    holders = [item.name for item in providers if item.inputs["kubeconfig"] == previous]
+    assert holders == ([] if has_identifier else ["own"])
+    assert len(stack.warnings) == (0 if has_identifier else 1)
+
+
+def test_a_provider_without_an_identifier_stops_a_rotation_before_it_is_recorded(
+    state, previous, monkeypatch
+):
+    registered = []
+    new_resource = testing.Mocks.new_resource
+
+    def recording(mocks, args):
+        registered.append(args.typ)
+        return new_resource(mocks, args)
+
+    monkeypatch.setattr(testing.Mocks, "new_resource", recording)
+
+    with pytest.raises(pulumi.RunError, match=r"cannot start.*provider own.*with generation 1"):
+        _in_component(state, previous, has_identifier=False, generation=2)
+
+    assert "oxide:index:ControlPlane" in registered
+    assert not {"oxide:index:ClusterIdentity", "oxide:index:Authorities"} & set(registered)
+
+
+@pytest.mark.parametrize(("has_identifier", "recorded"), [(True, 1), (False, 2)])
+def test_a_rotation_starts_with_an_identifier_and_continues_without(
+    state, previous, has_identifier, recorded
+):
+    stack = _in_component(
+        state, previous, has_identifier=has_identifier, generation=2, recorded_generation=recorded
+    )
+
+    assert stack.of_type("oxide:index:Authorities")
