@@ -1,9 +1,12 @@
 """Decides whether an unbound volume can be given to its PVC, and who has to decide that."""
 
+import re
+
 from oxide_components.clients.kubernetes.drain import has_controller
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import listed
+from oxide_components.provider.bootstrap.lost_objects import GENERATED_SUFFIX
 
 from .unbound import UnboundVolume
 
@@ -45,5 +48,8 @@ def is_certain(unbound: UnboundVolume) -> bool:
 
 
 def has_generated_name(unbound: UnboundVolume) -> bool:
+    """Only the name is left to show that once a refresh has dropped the PVC from the state."""
+    if unbound.recorded_claim is None and unbound.live_claim is None:
+        return bool(re.search(f"{GENERATED_SUFFIX}$", unbound.claim or ""))
     annotations = value_at(unbound.recorded_claim, "metadata.annotations") or {}
     return "pulumi.com/autonamed" in annotations

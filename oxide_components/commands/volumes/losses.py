@@ -33,6 +33,7 @@ def settle_restore(comparison: Comparison, api: KubernetesApi) -> None:
     Let updates continue, unless a volume can still be reserved.
 
     The rest needs an update, which creates a StorageClass or gives a Service its annotation.
+    `unless_unsettled` still stops that update before it creates the PVC.
     """
     can_reserve = any(not binding_obstacle(entry) for entry in lost_volumes(comparison))
     if not can_reserve and (restore := unsettled_restore(comparison, api)):

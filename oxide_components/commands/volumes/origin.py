@@ -10,14 +10,11 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
-from oxide_components.provider.bootstrap.lost_objects import labelled_claim
+from oxide_components.provider.bootstrap.lost_objects import SHORTEST_SHORTENED, labelled_claim
 
 from .comparison import Comparison
 
 _LABEL_LENGTH: Final = 63
-_SHORTEST_SHORTENED: Final = 61
-"""The driver also removes the dashes with which the end of a name begins."""
-
 _ORDINAL: Final = re.compile(r"-\d+$")
 
 
@@ -30,7 +27,7 @@ def claim_name(comparison: Comparison, volume: BoundVolume) -> str | None:
     if name := value_at(comparison.state.claims.get(claim_uid(volume)), "metadata.name"):
         return f"{volume.labels['pvc-namespace']}/{name}"
     label = labelled_claim(volume)
-    if len(volume.labels["pvc-name"]) < _SHORTEST_SHORTENED:
+    if len(volume.labels["pvc-name"]) < SHORTEST_SHORTENED:
         return label
     ordinal = label.rpartition("-")[2]
     names = {

@@ -1,7 +1,13 @@
-"""Repeats the stop of `ApiGate` after a restore, because `--target` can skip that resource."""
+"""
+Repeats the stop of `ApiGate` after a restore, because `--target` can skip that resource.
+
+Once that stop has ended, it still refuses each object whose old volume waits for it in vain.
+"""
 
 import asyncio
+from collections.abc import Callable
 from functools import cache
+from typing import TypeVar
 
 import pulumi
 
@@ -9,9 +15,15 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.run import Run
 from oxide_components.engine.wording import worded_for
+from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap.api_gate import ApiGate, loss_refusal
 from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.provider.bootstrap.restore_label import last_restore
+from oxide_components.provider.bootstrap.waiting_volumes import WaitingVolume, waiting_volumes
+
+from .new_claims import Refusal, claim_pattern, claim_refusal
+
+_Result = TypeVar("_Result")
 
 
 def unless_unsettled(
@@ -19,7 +31,7 @@ def unless_unsettled(
 ) -> pulumi.ResourceHookBinding:
     """Return a hook that stops the creation of objects while a restore has lost volumes."""
 
-    async def refusal() -> str | None:
+    async def looked_up(lookup: Callable[[ApiGateProps], _Result]) -> _Result | None:
         text = await kubeconfig.future()
         if not text or is_offline():
             return None
@@ -29,21 +41,43 @@ def unless_unsettled(
             refreshed_restores=await gate.refreshed_restores.future(),
             run=Run(account=account.with_environment()),
         )
-        return await asyncio.to_thread(_refusal, props)
+        return await asyncio.to_thread(lookup, props)
 
     @cache
     def shared_refusal() -> asyncio.Future[str | None]:
-        return asyncio.ensure_future(refusal())
+        return asyncio.ensure_future(looked_up(_refusal))
 
-    async def check(_args: pulumi.ResourceHookArgs) -> None:
+    @cache
+    def shared_volumes() -> asyncio.Future[list[WaitingVolume] | None]:
+        return asyncio.ensure_future(looked_up(_waiting_volumes))
+
+    async def check(args: pulumi.ResourceHookArgs) -> None:
         if reason := await shared_refusal():
             raise pulumi.RunError(worded_for(gate, reason))
+        pattern = claim_pattern(args)
+        if pattern and (refusal := claim_refusal(args, pattern, await shared_volumes() or [])):
+            _refuse(gate, refusal)
 
     name = f"{cluster_name}-{gate.pulumi_resource_name}-unless-unsettled"
     hook = pulumi.ResourceHook(name, check, pulumi.ResourceHookOptions(on_dry_run=True))
     return pulumi.ResourceHookBinding(before_create=[hook])
 
 
+def _refuse(gate: ApiGate, refusal: Refusal) -> None:
+    text = worded_for(gate, refusal.text)
+    if refusal.stops_preview or not pulumi.runtime.is_dry_run():
+        raise pulumi.RunError(text)
+    pulumi.log.warn(text)
+
+
 def _refusal(props: ApiGateProps) -> str | None:
     """An outage of Hetzner's API must not stop the applications of a cluster without a restore."""
     return None if last_restore(props) == props.refreshed_restores else loss_refusal(props)
+
+
+def _waiting_volumes(props: ApiGateProps) -> list[WaitingVolume]:
+    try:
+        return waiting_volumes(props)
+    except OxideError as error:
+        reason = f"could not check whether a volume from before the restore is waiting: {error}"
+        raise pulumi.RunError(f"{reason}. Try again") from None

@@ -20,6 +20,13 @@ from oxide_components.common.formats.paths import value_at
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.teardown.verify_objects import is_test_balancer, is_test_volume
 
+GENERATED_SUFFIX: Final = "-[0-9a-f]{8}"
+"""The pattern of what Pulumi appends to a resource's name to name its object."""
+
+SHORTEST_SHORTENED: Final = 61
+"""The driver labels a volume with the last 63 characters of a name, without leading dashes."""
+
+_PVS: Final = "/api/v1/persistentvolumes"
 _DRIVER_LABELS: Final = frozenset({"pv-name", "pvc-name", "pvc-namespace"})
 
 
@@ -33,11 +40,9 @@ def lost_objects(
     """
     if any(server.labels.get(LABEL_RECONNECTED) == str(restore) for server in servers):
         return []
-    networks = {str(link.network.id) for server in servers for link in server.private_net}
-    nodes = {server.id for server in servers}
     return [
-        *_lost_volumes(project, api, networks, nodes),
-        *_lost_balancers(project, api, networks, nodes),
+        *_lost_volumes(project, api, servers),
+        *_lost_balancers(project, api, _networks(servers), _nodes(servers)),
     ]
 
 
@@ -83,20 +88,27 @@ def without_service(
             yield balancer
 
 
-def _lost_volumes(
-    project: Project, api: KubernetesApi, networks: Collection[str], nodes: Collection[int]
-) -> Iterator[str]:
+def unclaimed_volumes(
+    project: Project, api: KubernetesApi, servers: Collection[BoundServer]
+) -> Iterator[tuple[BoundVolume, Mapping[str, Any] | None]]:
+    """Yield the cluster's volumes whose PVC is not bound, each with its PV."""
     volumes = filter(is_of_driver, project.all("volume"))
     claims = api.items("/api/v1/persistentvolumeclaims")
     bound = {qualified_name(claim) for claim in claims if claim["spec"].get("volumeName")}
-    pvs = api.items("/api/v1/persistentvolumes")
-    phases = {value_at(pv, "spec.csi.volumeHandle"): value_at(pv, "status.phase") for pv in pvs}
+    pvs = {value_at(pv, "spec.csi.volumeHandle"): pv for pv in api.items(_PVS)}
     for volume in volumes:
-        is_own = is_of_cluster(volume, project.cluster, networks, nodes)
+        is_own = is_of_cluster(volume, project.cluster, _networks(servers), _nodes(servers))
+        if is_own and labelled_claim(volume) not in bound:
+            yield volume, pvs.get(str(volume.id))
+
+
+def _lost_volumes(
+    project: Project, api: KubernetesApi, servers: Collection[BoundServer]
+) -> Iterator[str]:
+    for volume, pv in unclaimed_volumes(project, api, servers):
         # A released volume is detached, unless it was bound again after the snapshot.
-        is_reused = phases.get(str(volume.id)) == "Released" and _is_on(volume, nodes)
-        is_unknown = str(volume.id) not in phases
-        if is_own and (is_unknown or is_reused) and labelled_claim(volume) not in bound:
+        is_reused = value_at(pv, "status.phase") == "Released" and _is_on(volume, _nodes(servers))
+        if pv is None or is_reused:
             yield f"volume {volume.id} of PVC {labelled_claim(volume)}"
 
 
@@ -111,6 +123,14 @@ def _lost_balancers(
         # Another cluster can share the network.
         if is_inside and targets.issubset(nodes) and not is_test:
             yield f"load balancer {balancer.id}"
+
+
+def _networks(servers: Iterable[BoundServer]) -> set[str]:
+    return {str(link.network.id) for server in servers for link in server.private_net}
+
+
+def _nodes(servers: Iterable[BoundServer]) -> set[int]:
+    return {server.id for server in servers}
 
 
 def _is_on(volume: BoundVolume, nodes: Collection[int]) -> bool:

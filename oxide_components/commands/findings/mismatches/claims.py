@@ -36,7 +36,7 @@ def _next_step(unbound: UnboundVolume) -> str:
     if unbound.awaits_claim:
         step = "a PV reserves it for a PVC of exactly that name"
         if has_generated_name(unbound):
-            step += ". Pulumi would generate another, so set it as metadata.name in your program"
+            step += ". If Pulumi has generated that name, set it as metadata.name in your program"
         return step
     if obstacle := binding_obstacle(unbound):
         return obstacle

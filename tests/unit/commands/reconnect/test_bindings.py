@@ -188,6 +188,23 @@ def test_a_generated_name_is_left_for_the_user(demo, shop, reconnect):
     assert "metadata.name" in result.output
 
 
+@pytest.mark.parametrize(
+    ("name", "is_recorded", "code"),
+    [("db-136515a2", False, 1), ("db-136515a2", True, 0), ("db-postgres", False, 0)],
+)
+def test_without_the_state_the_suffix_shows_a_generated_name(
+    demo, shop, reconnect, name, is_recorded, code
+):
+    volume = shop.volume(**{"pvc-name": name})
+    del demo.kubernetes.objects["/apis/storage.k8s.io/v1/storageclasses/encrypted"]
+    if is_recorded:
+        demo.record(PVC, "db", metadata={"uid": "old", "namespace": "shop", "name": name})
+
+    result = reconnect("--yes", str(volume.id))
+
+    assert (result.code, "metadata.name" in result.output) == (code, bool(code))
+
+
 @pytest.mark.usefixtures("restored")
 @pytest.mark.parametrize(("arguments", "typed"), [(["--yes"], ""), ([], "yes\nyes\n")])
 def test_a_general_yes_exchanges_nothing(demo, shop, reconnect, arguments, typed):

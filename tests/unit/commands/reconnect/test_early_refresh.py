@@ -190,7 +190,7 @@ def test_an_update_that_skips_the_gate_creates_no_application(demo, shop, monkey
 
     async def refusal(hook):
         try:
-            await hook.callback(None)
+            await hook.callback(pulumi.ResourceHookArgs("", "", "site", "test:index:Site"))
         except pulumi.RunError as error:
             return str(error)
         return ""
