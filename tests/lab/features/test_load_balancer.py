@@ -176,12 +176,16 @@ def test_a_load_balancer_that_was_changed_at_hetzner_is_repaired_as_advised(stac
     eventually("a healthy cluster", lambda: stack.diagnose().returncode == 0)
 
 
+def _shop_uid(stack: Stack) -> str:
+    return _api(stack, "admin@edge-api").call("GET", "/api/v1/namespaces/shop")["metadata"]["uid"]
+
+
 def test_a_running_cluster_can_lose_and_regain_its_load_balancer(stack: Stack) -> None:
     before = node_events.last_order(stack.lab)
     with (stack.project / "__main__.py").open("a") as program:
         program.write(OWN_OBJECT)
     stack.up()
-    uid = stack.kubectl("get", "namespace", "shop", "-o=jsonpath={.metadata.uid}")
+    uid = _shop_uid(stack)
     stack.set("api.loadBalancer", "none")
     stack.up()
     assert "load balancers" not in stack.cloud_objects()
@@ -192,7 +196,7 @@ def test_a_running_cluster_can_lose_and_regain_its_load_balancer(stack: Stack) -
     assert balancer_targets(stack) == NAMES
     assert len(_api(stack, "admin@edge-api").items("/api/v1/nodes")) == 4
     # A new API endpoint does not restart or replace anything.
-    assert stack.kubectl("get", "namespace", "shop", "-o=jsonpath={.metadata.uid}") == uid
+    assert _shop_uid(stack) == uid
     assert node_events.spans(node_events.of_stack(stack, after=before), "reboot") == []
 
 
