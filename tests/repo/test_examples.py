@@ -65,7 +65,9 @@ def test_an_example_declares_its_servers_without_a_warning(example: str) -> None
     stack = _run(example)
 
     assert len(stack.of_type("hcloud:index/server:Server")) == SERVERS[example]
-    assert stack.warnings == []
+    # The README of data-disks announces the warning about its volumes.
+    announced = [True] if example == "data-disks" else []
+    assert ["is not encrypted" in warning for warning in stack.warnings] == announced
 
 
 def test_the_web_examples_gateway_and_dns_record_share_a_protected_ip() -> None:

@@ -29,7 +29,6 @@ from .cilium_encryption import cilium_encryption_problems
 from .fallback_types import fallback_problems
 from .hetzner_labels import hetzner_label_problems
 from .profile_checks import node_problems
-from .risky_patches import NOT_ENCRYPTED
 
 
 def problems(
@@ -103,12 +102,7 @@ def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list
     def warnings(checked: Settings) -> list[Problem]:
         checks = helm_values.cilium_agent_problems, cilium_encryption_problems, node_problems
         found = (problem for function in checks for problem in check(function)(checked))
-        # A default does not show that the user expects other volumes to be encrypted.
-        return [
-            problem
-            for problem in found
-            if problem.level == WARNING and problem.reason != NOT_ENCRYPTED
-        ]
+        return [problem for problem in found if problem.level == WARNING]
 
     further = warnings(with_encryption(settings, safe_defaults))
     # Most clusters have no warning, and so need no second pass.

@@ -33,9 +33,6 @@ _SYSTEM_DISK: Final = re.compile(r"""system_disk|==\s*['"]/dev/sda['"]""")
 _NAMED_DISK: Final = re.compile(rf"{HETZNER_VOLUME}[0-9]|partition_label|disk\.(serial|wwid)\s*==")
 
 MATCHES_PVC: Final = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
-NOT_ENCRYPTED: Final = (
-    "is not encrypted: the encryption of the system disk does not cover other volumes"
-)
 
 _ISOLATION_FIXED: Final = Version(1, 14, 2)
 """The first release after the fix of siderolabs/talos#14374. The source of 1.14.1 lacks the fix."""
@@ -84,11 +81,12 @@ def _volume_warnings(
         )
         yield document.problem(path, selector, reason, fix, level=WARNING)
     if last_value(ephemeral, "encryption")[1] and not last_value(volume, "encryption")[1]:
+        reason = "is not encrypted: the encryption of the system disk does not cover other volumes"
         fix = "add `encryption: {provider: luks2, keys: [{slot: 0, nodeID: {}}]}` to a new volume"
         if HETZNER_VOLUME in str(selector):
             # A nodeID key would lock the volume when its server is replaced.
             fix = "add `encryption` with a static or kms key to a new volume (docs/storage.md)"
-        yield document.problem(kind, document.at("name"), NOT_ENCRYPTED, fix, level=WARNING)
+        yield document.problem(kind, document.at("name"), reason, fix, level=WARNING)
 
 
 def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
