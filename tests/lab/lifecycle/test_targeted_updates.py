@@ -25,6 +25,7 @@ import pulumi_kubernetes as kubernetes
 
 kubernetes.Provider("inside", kubeconfig=cluster.kubeconfig, cluster_identifier="aim")
 kubernetes.core.v1.Namespace("NAME", metadata={"name": "shop"}, opts=cluster.kubernetes_options)
+kubernetes.storage.v1.StorageClass("own", provisioner="example.com/own", opts=cluster.kubernetes_options)
 hcloud.PrimaryIp(
     "ingress", name="ingress", type="ipv4", location="nbg1", auto_delete=False,
     opts=pulumi.ResourceOptions(protect=True),
@@ -51,6 +52,7 @@ UPDATES = [
     OPEN_FIREWALL_WITH_CHARTS,
     "pulumi up --target '**::NAME'",
     "pulumi up --target '**::*-cloud-cleanup'",
+    "pulumi up --refresh --target '**:StorageClass::*'",
 ]
 WHOLE_CLUSTER = "pulumi up --refresh --target '**oxide:index:**'"
 """It runs before any change is pending, because it would apply all of them."""

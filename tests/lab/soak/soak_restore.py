@@ -96,6 +96,17 @@ else:
     database("deleted", "hcloud-volumes")
 """
 
+OWN_CLASS = """
+own = kubernetes.storage.v1.StorageClass(
+    "own",
+    metadata={"name": "own"},
+    provisioner="csi.hetzner.cloud",
+    volume_binding_mode="WaitForFirstConsumer",
+    opts=inside,
+)
+database("own", own.metadata.name)
+"""
+
 CHART = """
 apiVersion: v1
 kind: ConfigMap
@@ -434,6 +445,28 @@ def _restore(reader):
     reader.erase_etcd(WIPED)
     assert RESTORED in reader.run("pulumi up")
     reader.remove_setting()
+
+
+def test_a_volume_comes_back_although_the_snapshot_lacks_its_class(new_stack):
+    stack = new_stack("class-drill", controlPlanes=1, workers=1)
+    reader = Reader(stack)
+    enable_addons(stack, "cloudController", "csi")
+    stack.up()
+    take_snapshot(stack)
+    database = APPLICATIONS.partition('database("moved"')[0]
+    _write_program(stack, CLUSTER + re.sub(r"(?s)api = .*?\n\n\n", "", database) + OWN_CLASS)
+    stack.up()
+    volumes = _applications(stack)
+
+    _restore(reader)
+    command = re.search("create its StorageClass, then run `(.*?)`", reader.reconnect())[1]
+    row = re.search("Your own StorageClass.*", look_up("restore#a-volume-has-lost-its-pvc"))[0]
+    reader.run(re.search("`(pulumi up .*?)`", row)[1])
+    assert _named(stack, "pvc") == {}
+    reader.reconnect(command)
+    reader.refresh()
+
+    _assert_recovered(reader, volumes)
 
 
 def _rebooted(stack, after):
