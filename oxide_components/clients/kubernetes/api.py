@@ -30,6 +30,7 @@ delay a preview while the cluster is down.
 """
 
 ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
+STORAGE_CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 MERGE_PATCH = "application/merge-patch+json"
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 _JSON = "application/json"

@@ -10,7 +10,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
-from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
+from oxide_components.clients.kubernetes.api import ATTACHMENTS, STORAGE_CLASSES, KubernetesApi
 from oxide_components.clients.kubernetes.objects import (
     KubeNode,
     claims_of,
@@ -110,7 +110,7 @@ class KubernetesInventory:
     @cached_property
     def storage_classes(self) -> dict[str, Manifest]:
         """The StorageClasses of Hetzner's driver."""
-        classes = self._api.items("/apis/storage.k8s.io/v1/storageclasses")
+        classes = self._api.items(STORAGE_CLASSES)
         own = (entry for entry in classes if entry["provisioner"] == CSI_DRIVER)
         return {qualified_name(entry): entry for entry in own}
 

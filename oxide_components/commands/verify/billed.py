@@ -8,6 +8,7 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.downloads import download
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.clients.kubernetes.api import STORAGE_CLASSES
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
@@ -97,7 +98,7 @@ def _unhealthy(balancer: BoundLoadBalancer | None) -> Iterator[int]:
 
 def volume(servers: Servers) -> Result:
     """Write to a volume of the default StorageClass on one node, and read it on another."""
-    classes = servers.namespace.api.items("/apis/storage.k8s.io/v1/storageclasses")
+    classes = servers.namespace.api.items(STORAGE_CLASSES)
     defaults = [
         storage_class
         for storage_class in classes

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final
 
-from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.api import STORAGE_CLASSES, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, owned_by
 from oxide_components.common.formats.paths import value_at
 from oxide_components.engine.properties import record
@@ -24,7 +24,7 @@ _COLLECTIONS: Final = {
     "RoleBinding": f"{_RBAC}/namespaces/{NAMESPACE}/rolebindings",
     "Service": f"/api/v1/namespaces/{NAMESPACE}/services",
     "ServiceAccount": f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts",
-    "StorageClass": "/apis/storage.k8s.io/v1/storageclasses",
+    "StorageClass": STORAGE_CLASSES,
 }
 
 _OBJECTS: Final[Mapping[str, Sequence[tuple[str, str, str]]]] = {

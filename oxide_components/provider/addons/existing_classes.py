@@ -8,18 +8,19 @@ Oxide installs the CSI driver, from a restored snapshot or a migrated cluster.
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
 
 import pulumi
 
-from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.api import (
+    QUICK_API_TIMEOUT,
+    STORAGE_CLASSES,
+    KubernetesApi,
+)
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.chart_lists import ALL_CLASSES
-
-_CLASSES: Final = "/apis/storage.k8s.io/v1/storageclasses"
 
 
 @record
@@ -69,6 +70,7 @@ class ExistingClasses(Resource[ExistingClassesProps], life_cycle=ExistingClasses
 def _observed(props: ExistingClassesProps, api: KubernetesApi) -> ExistingClassesProps:
     """Keep the record of a missing class, which `ReleaseDrift` creates again as it was."""
     policies = dict.fromkeys(props.deleting or (), "Delete")
-    policies |= {entry["metadata"]["name"]: entry["reclaimPolicy"] for entry in api.items(_CLASSES)}
+    classes = api.items(STORAGE_CLASSES)
+    policies |= {entry["metadata"]["name"]: entry["reclaimPolicy"] for entry in classes}
     deleting = sorted(name for name, policy in policies.items() if policy == "Delete")
     return replace(props, deleting=deleting)
