@@ -36,8 +36,8 @@ def save_passphrase(pulumi: PulumiCli) -> None:
     print_unfiltered(passphrase)
     client = api.client(Accounts(pulumi, deployment).of(cleanup))
     project = Project(cluster["cluster_name"], client)
-    network_id = int(cluster["network_id"])
-    for volume in (*project.volumes(network_id), *inherited_volumes(project, network_id)):
+    volumes = project.volumes(int(cluster["network_id"]))
+    for volume in (*volumes, *inherited_volumes(project, volumes)):
         volume.update(labels={**volume.labels, LABEL_SAVED: "true"})
     print(f"Saved the passphrase in {file}. Keep it as long as the volumes.", file=sys.stderr)
 

@@ -252,8 +252,9 @@ def _lost_passphrase(project: Project, props: DestroyGuardProps, state: StackSta
     if passphrase is None or passphrase["urn"] not in state.scope.urns:
         return []
     delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
-    kept = kept_volumes(project.volumes(int(props.network_id)), delete_volumes=delete_volumes)
-    kept += inherited_volumes(project, int(props.network_id))
+    volumes = project.volumes(int(props.network_id))
+    kept = kept_volumes(volumes, delete_volumes=delete_volumes)
+    kept += inherited_volumes(project, volumes)
     refusal = passphrase_refusal(kept, props.cluster_name, state)
     return [refusal] if refusal else []
 

@@ -31,10 +31,10 @@ def kept_volumes(volumes: Iterable[BoundVolume], *, delete_volumes: bool) -> lis
     ]
 
 
-def inherited_volumes(project: Project, network_id: int) -> list[BoundVolume]:
+def inherited_volumes(project: Project, own: Iterable[BoundVolume]) -> list[BoundVolume]:
     """Return the attached PVC volumes that still have the labels of an earlier cluster."""
-    own = {volume.id for volume in project.volumes(network_id)}
-    others = [volume for volume in project.all("volume", "pv-name") if volume.id not in own]
+    own_ids = {volume.id for volume in own}
+    others = [volume for volume in project.all("volume", "pv-name") if volume.id not in own_ids]
     servers = {server.id for server in project.servers()} if others else set()
     return [volume for volume in others if volume.server and volume.server.id in servers]
 
