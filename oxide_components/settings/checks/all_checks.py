@@ -98,6 +98,8 @@ def problems(
 
 def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list[Problem]:
     """Return the further warnings for settings that leave the encryption to a cluster's record."""
+    if None not in (settings.cilium.encryption, settings.talos.disk_encryption):
+        return []
 
     def warnings(checked: Settings) -> list[Problem]:
         checks = helm_values.cilium_agent_problems, cilium_encryption_problems, node_problems
