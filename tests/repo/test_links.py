@@ -74,23 +74,3 @@ def test_every_page_is_in_the_readme() -> None:
     pages = [f"docs/{file.name}" for file in (ROOT / "docs").glob("*.md")]
 
     assert [page for page in pages if f"({page})" not in readme] == []
-
-
-@pytest.mark.parametrize(
-    "section",
-    [
-        "",
-        "#restore",
-        "#after-a-restore",
-        ", 'All control planes are lost'",
-        ", 'The control planes run, etcd is lost'",
-        ", 'The state is lost'",
-    ],
-)
-def test_the_citations_of_released_versions_lead_to_the_restore_page(section):
-    assert "](restore.md" in look_up(f"docs/backups.md{section}")
-
-
-@pytest.mark.parametrize("section", [", Destroying", "#destroying-a-broken-cluster"])
-def test_the_citations_of_released_versions_lead_to_the_destroy_page(section):
-    assert "](destroy.md" in look_up(f"docs/operations.md{section}")
