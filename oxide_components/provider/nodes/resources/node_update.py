@@ -26,123 +26,132 @@ from .node_labels import apply_labels, journal_locked
 from .node_props import NodeProps
 
 
-def take_turn(news: NodeProps, olds: NodeProps | None) -> NodeProps:
-    previous = olds if olds and olds.server_id == news.server_id else None
-    if news.is_skipped:
-        return replace(_unfinished(news, olds), hetzner_labels=(previous or news).hetzner_labels)
+def take_turn(inputs: NodeProps, node_record: NodeProps | None) -> NodeProps:
+    server_record = _record_of_server(inputs, node_record)
+    if inputs.is_skipped:
+        labels = (server_record or inputs).hetzner_labels
+        return replace(_unfinished_outputs(inputs, node_record), hetzner_labels=labels)
     # A failure here must leave the state as it is: an unfinished change may restart the node.
-    apply_labels(news, previous)
+    apply_labels(inputs, server_record)
     try:
-        if news.lacks:
-            project = Project.of(news.run, news.cluster_name)
-            report = partial(log_warning, news.urn)
-            with journal_locked(news):
+        if inputs.lacks:
+            project = Project.of(inputs.run, inputs.cluster_name)
+            report = partial(log_warning, inputs.urn)
+            with journal_locked(inputs):
                 address = restore_missing(
-                    project, news.server_id, news.lacks, news.private_address, report
+                    project, inputs.server_id, inputs.lacks, inputs.private_address, report
                 )
-            news = replace(news, private_address=address)
-        if previous and not _concerns_node(previous, news):
-            return _recorded(news, previous, None)
-        servers = Servers(news)
-        if previous:
-            servers.fetched(news.node_name, news.server_id)
-        elif news.server_id not in servers.by_id():
+            inputs = replace(inputs, private_address=address)
+        if server_record and not _concerns_node(server_record, inputs):
+            return _finished_outputs(inputs, server_record, None)
+        servers = Servers(inputs)
+        if server_record:
+            servers.fetched(inputs.node_name, inputs.server_id)
+        elif inputs.server_id not in servers.by_id():
             # One list serves all new nodes.
             servers.listed()
-        with news.locked() as talosctl:
-            loop = Loop(talosctl, news, [_turn(news, olds, previous)])
+        with inputs.locked() as talosctl:
+            loop = Loop(talosctl, inputs, [_turn(inputs, node_record)])
             loop.run()
-        servers.close_journal(news.node_name, news.server_id)
+        servers.close_journal(inputs.node_name, inputs.server_id)
     except OxideError as error:
-        raise UnfinishedError(failure(error), _unfinished(news, olds)) from None
-    return _recorded(news, previous, loop.view.node(news.node_name))
+        raise UnfinishedError(failure(error), _unfinished_outputs(inputs, node_record)) from None
+    return _finished_outputs(inputs, server_record, loop.view.node(inputs.node_name))
 
 
-def _concerns_node(previous: NodeProps, news: NodeProps) -> bool:
+def _record_of_server(inputs: NodeProps, node_record: NodeProps | None) -> NodeProps | None:
+    """Return what the state has about the node, unless that is about an earlier server."""
+    return node_record if node_record and node_record.server_id == inputs.server_id else None
+
+
+def _concerns_node(server_record: NodeProps, inputs: NodeProps) -> bool:
     """Return False if only the state, or the server's labels, name or firewalls change."""
-    if previous.pending or (news.lacks and news.lacks.subnet_id):
+    if server_record.pending or (inputs.lacks and inputs.lacks.subnet_id):
         return True
-    is_unrecorded = bool(news.wanted.config) and not previous.machine_configuration
-    return is_unrecorded or bool(steps(previous.view, news.wanted))
+    is_unrecorded = bool(inputs.wanted.config) and not server_record.machine_configuration
+    return is_unrecorded or bool(steps(server_record.view, inputs.wanted))
 
 
-def _turn(news: NodeProps, olds: NodeProps | None, previous: NodeProps | None) -> Turn:
-    if previous:
-        recorded: NodeView | None = previous.view
-        reads_schematic = previous.schematic_id != news.schematic_id
-        reads_schematic |= bool(previous.pending) and news.wanted.pins_schematic
+def _turn(inputs: NodeProps, node_record: NodeProps | None) -> Turn:
+    server_record = _record_of_server(inputs, node_record)
+    if server_record:
+        recorded: NodeView | None = server_record.view
+        reads_schematic = server_record.schematic_id != inputs.schematic_id
+        reads_schematic |= bool(server_record.pending) and inputs.wanted.pins_schematic
     else:
-        # The Node object keeps the taints of the previous server's config.
-        recorded = replace(olds.view, journal=Entry()) if olds else None
-        reads_schematic = _may_have_older_image(news)
+        # The Node object keeps the taints of the earlier server's config.
+        recorded = replace(node_record.view, journal=Entry()) if node_record else None
+        reads_schematic = _may_have_older_image(inputs)
     return Turn(
-        props=news,
+        props=inputs,
         goal=Goal.UPDATE,
-        wanted=replace(news.wanted, is_held=bool(previous and news.held)),
+        wanted=replace(inputs.wanted, is_held=bool(server_record and inputs.held)),
         recorded=recorded,
-        is_new=previous is None,
+        is_new=server_record is None,
         reads_schematic=reads_schematic,
     )
 
 
-def _may_have_older_image(news: NodeProps) -> bool:
+def _may_have_older_image(inputs: NodeProps) -> bool:
     """Return whether a new server's image may lack the desired system extensions."""
-    wanted = news.wanted
-    if news.made_from not in ("", wanted.image_id):
+    wanted = inputs.wanted
+    if inputs.made_from not in ("", wanted.image_id):
         # A failed run has created the server before the user changed the extensions.
         return True
-    is_current = Handovers.of(news).is_image_current(wanted.image_id)
+    is_current = Handovers.of(inputs).is_image_current(wanted.image_id)
     # A user's own image has no `TalosImage`, and keeps its extensions.
     return wanted.pins_schematic if is_current is None else not is_current
 
 
-def _recorded(news: NodeProps, previous: NodeProps | None, seen: NodeView | None) -> NodeProps:
+def _finished_outputs(
+    inputs: NodeProps, server_record: NodeProps | None, seen: NodeView | None
+) -> NodeProps:
     """Return the properties after a successful update. A paused upgrade stays to be done."""
-    before = previous or news
-    config = news.wanted.config
+    last_known = server_record or inputs
+    config = inputs.wanted.config
     is_held = seen is None or announced_state(seen).is_held
     if seen:
-        _warn_of_changes_by_hand(news, seen)
+        _warn_of_changes_by_hand(inputs, seen)
     return replace(
-        news,
-        server_type=(seen and seen.server_type) or before.server_type,
-        talos_version=(seen and seen.talos_version) or before.talos_version,
-        schematic_id=before.schematic_id if is_held else news.schematic_id,
-        machine_configuration=pack(config) if config else before.machine_configuration,
+        inputs,
+        server_type=(seen and seen.server_type) or last_known.server_type,
+        talos_version=(seen and seen.talos_version) or last_known.talos_version,
+        schematic_id=last_known.schematic_id if is_held else inputs.schematic_id,
+        machine_configuration=pack(config) if config else last_known.machine_configuration,
         pending=False,
     )
 
 
 @never_failing()
-def _warn_of_changes_by_hand(news: NodeProps, seen: NodeView) -> None:
+def _warn_of_changes_by_hand(inputs: NodeProps, seen: NodeView) -> None:
     differences = []
-    if needs_type(seen, news.wanted):
-        differences.append(f"has the server type {seen.server_type}, not {news.server_type}")
-    if seen.talos_version not in (None, news.talos_version) and not news.held:
-        differences.append(f"runs Talos {seen.talos_version}, not {news.talos_version}")
+    if needs_type(seen, inputs.wanted):
+        differences.append(f"has the server type {seen.server_type}, not {inputs.server_type}")
+    if seen.talos_version not in (None, inputs.talos_version) and not inputs.held:
+        differences.append(f"runs Talos {seen.talos_version}, not {inputs.talos_version}")
     if differences:
         fix = (
             "It was changed outside Oxide. To keep the change, update your settings to match. To "
             "revert it, run `pulumi up` again"
         )
-        log_warning(news.urn, f"{news.node_name} {', and '.join(differences)}. {fix}")
+        log_warning(inputs.urn, f"{inputs.node_name} {', and '.join(differences)}. {fix}")
 
 
-def _unfinished(news: NodeProps, olds: NodeProps | None) -> NodeProps:
+def _unfinished_outputs(inputs: NodeProps, node_record: NodeProps | None) -> NodeProps:
     """Return the properties to record for a node whose update failed or was skipped."""
-    previous = olds if olds and olds.server_id == news.server_id else news
+    server_record = _record_of_server(inputs, node_record)
+    last_known = server_record or inputs
+    is_schematic_unknown = server_record is None and _may_have_older_image(inputs)
     # Keep the old config until the node is changed: it shows which taints are Oxide's.
-    config = olds.machine_configuration if olds else ""
-    tried = Activity.of(news).attempts(news.node_name).tried
-    if news.wanted.config and (not unpack(config) or any(action in CHANGES for action in tried)):
-        config = pack(news.wanted.config)
+    config = node_record.machine_configuration if node_record else ""
+    tried = Activity.of(inputs).attempts(inputs.node_name).tried
+    if inputs.wanted.config and (not unpack(config) or any(action in CHANGES for action in tried)):
+        config = pack(inputs.wanted.config)
     return replace(
-        news,
-        server_type=previous.server_type,
-        talos_version=previous.talos_version,
-        schematic_id=""
-        if previous is news and _may_have_older_image(news)
-        else previous.schematic_id,
+        inputs,
+        server_type=last_known.server_type,
+        talos_version=last_known.talos_version,
+        schematic_id="" if is_schematic_unknown else last_known.schematic_id,
         machine_configuration=config,
         pending=True,
     )
