@@ -120,7 +120,9 @@ class Reboots:
         for start in range(0, len(outdated), size):
             group = outdated[start : start + size]
             unready_before = traffic.unready_pods(self._api)
-            self._await(group, self._reboot_if_outdated)
+            self._await(group, self._down_reason)
+            for worker in group:
+                self._reboot_if_outdated(worker)
             self._await(group, self._absence_reason)
             yield [worker.name for worker in group]
             traffic.await_pods(self._api, unready_before)
@@ -139,9 +141,14 @@ class Reboots:
 
     def _reboot_if_outdated(self, worker: RunningNode) -> None:
         machine = worker.talos(self._talosctl, self._cluster)
-        if machine.stage() in _UP_STAGES and not has_booted_since(machine, self._restore):
-            log_progress(None, f"rebooting {worker.name}")
-            machine.reboot()
+        try:
+            if machine.stage() in _UP_STAGES and not has_booted_since(machine, self._restore):
+                log_progress(None, f"rebooting {worker.name}")
+                machine.reboot()
+        except TalosError as error:
+            if self._is_running(worker):
+                finding = _failure(worker, "was not rebooted", str(error))
+                raise WorkersDownError([finding]) from None
 
     def _down_reason(self, worker: RunningNode) -> str | None:
         """Return None if the worker is back from its reboot, or has not begun it."""
@@ -186,7 +193,8 @@ class Reboots:
             wait_until("the workers", None, timeout, reason, _POLL_INTERVAL, silence=silence)
         except WaitTimeoutError:
             down = [worker for worker in workers if worker.name in reasons]
-            findings = [_failure(worker, reasons[worker.name], timeout) for worker in down]
+            problem = f"is not back after {timeout:.0f} s"
+            findings = [_failure(worker, problem, reasons[worker.name]) for worker in down]
             raise WorkersDownError(findings) from None
 
     def _is_running(self, worker: RunningNode) -> bool:
@@ -199,10 +207,10 @@ class Reboots:
         return server is not None and server.status != "off"
 
 
-def _failure(worker: RunningNode, reason: str, timeout: float) -> Finding:
+def _failure(worker: RunningNode, problem: str, reason: str) -> Finding:
     return Finding(
         worker.name,
-        f"is not back after {timeout:.0f} s, so no further worker reboots ({reason})",
+        f"{problem}, so no further worker reboots ({reason})",
         f"if it hangs, run `hcloud server reset {worker.server.id}`. {skip_advice(worker)}. Then "
         "run this command again",
     )

@@ -4,6 +4,7 @@ import re
 import threading
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import pytest
 from hcloud.locations import Location
@@ -14,6 +15,7 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.hetzner import clock as hetzner_clock
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
@@ -244,6 +246,33 @@ def test_the_wait_for_a_silent_worker_ends_when_its_server_is_deleted(demo, shop
 
     assert reconnect("--after-restore", "--yes").code == 0
     assert demo.reboots == [SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_later_worker_is_rebooted_once_it_answers_again(demo, reconnect, monkeypatch, clock):
+    def silence_second(name):
+        if name == FIRST:
+            demo.machine(SECOND)["refuses"] = True
+            clock.after(30, lambda: demo.machine(SECOND).pop("refuses"))
+
+    _after_each_reboot(monkeypatch, silence_second)
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [FIRST, SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_a_refused_reboot_stops_the_command_and_a_later_run_continues(demo, reconnect, monkeypatch):
+    with monkeypatch.context() as refusing:
+        reboot = Mock(side_effect=TalosError("permission denied"))
+        refusing.setattr(TalosNode, "reboot", reboot)
+        result = reconnect("--after-restore", "--yes")
+
+    assert (result.code, reboot.call_count) == (1, 1)
+    assert f"{FIRST}: was not rebooted" in result.output
+    assert "permission denied" in _text(result.output)
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert demo.reboots == [FIRST, SECOND]
 
 
 @pytest.mark.usefixtures("restored")
