@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from oxide_components.errors import listed
 
+from . import cilium_agents
 from .api import MERGE_PATCH, KubernetesApi
 from .helm_history import NAMESPACE
 
@@ -70,16 +71,14 @@ def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
     workload = api.call("PATCH", f"{_APPS}/{name}", patch, MERGE_PATCH)
     if workload is None or name not in _AWAITED:
         return None
+    if name == "daemonsets/cilium":
+        return cilium_agents.rollout_reason(api)
     status: Mapping[str, Any] = workload.get("status") or {}
     if status.get("observedGeneration", 0) < workload["metadata"]["generation"]:
         return "its controller has not seen the restart"
-    if name.startswith("daemonsets/"):
-        wanted = status.get("desiredNumberScheduled", 0)
-        ready = min(status.get("updatedNumberScheduled", 0), status.get("numberAvailable", 0))
-    else:
-        wanted = min(workload["spec"].get("replicas", 1), 1)
-        old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
-        ready = max(status.get("availableReplicas", 0) - old, 0)
+    wanted = min(workload["spec"].get("replicas", 1), 1)
+    old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
+    ready = max(status.get("availableReplicas", 0) - old, 0)
     return None if ready >= wanted else f"{ready} of {wanted} new pods are ready"
 
 

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
+from oxide_components.clients.kubernetes import cilium_agents
 from oxide_components.clients.kubernetes.api import MERGE_PATCH, ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.drain import is_finished, uid_of
 from oxide_components.clients.kubernetes.objects import qualified_name
@@ -22,9 +23,7 @@ TIMEOUT: Final = 120.0
 """Seconds for each wait."""
 
 _POLL_INTERVAL: Final = 5.0
-_APPS: Final = "/apis/apps/v1/namespaces/kube-system"
-_AGENTS: Final = f"{_APPS}/daemonsets/cilium"
-_OPERATOR: Final = f"{_APPS}/deployments/cilium-operator"
+_OPERATOR: Final = "/apis/apps/v1/namespaces/kube-system/deployments/cilium-operator"
 
 
 def renew_watches(api: KubernetesApi, workers: Iterable[TalosNode]) -> None:
@@ -40,11 +39,11 @@ def renew_watches(api: KubernetesApi, workers: Iterable[TalosNode]) -> None:
     annotations = {"kubectl.kubernetes.io/restartedAt": api.now().isoformat(timespec="seconds")}
     patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
     try:
-        for path in (_AGENTS, _OPERATOR):
+        for path in (cilium_agents.AGENTS, _OPERATOR):
             api.call("PATCH", path, patch, MERGE_PATCH)
     except ApiUnavailableError as error:
         _warn(f"Cilium was not restarted: {error}")
-    _await("Cilium", lambda: _rollout_reason(api))
+    _await("Cilium", lambda: cilium_agents.rollout_reason(api))
 
 
 def unready_pods(api: KubernetesApi) -> dict[str, str]:
@@ -59,18 +58,6 @@ def await_pods(api: KubernetesApi, ignored_uids: Collection[str] = ()) -> None:
         return f"{listed(names, 3)} not Ready" if names else None
 
     _await("the pods", reason)
-
-
-def _rollout_reason(api: KubernetesApi) -> str | None:
-    agents = api.call("GET", _AGENTS)
-    if not agents:
-        return None
-    status = agents.get("status") or {}
-    if status.get("observedGeneration", 0) < agents["metadata"].get("generation", 0):
-        return "its restart has not begun"
-    desired = status.get("desiredNumberScheduled", 0)
-    restarted = min(status.get("updatedNumberScheduled", 0), status.get("numberReady", 0))
-    return f"{restarted} of {desired} agents have restarted" if restarted < desired else None
 
 
 def _await(subject: str, reason: Callable[[], str | None]) -> None:

@@ -17,8 +17,9 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.clients.kubernetes import cilium_agents
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory
+from oxide_components.clients.kubernetes.helm_history import HelmHistory
 from oxide_components.common.facts.versions import parse
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
@@ -176,7 +177,8 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
         nodes = [node for node in api.list_nodes() if node.name in props.nodes]
         is_deployed = is_finished or bool(revision and revision.status == "deployed")
         if is_deployed and not is_finished and last and last["cilium"] != desired["cilium"]:
-            is_deployed = _have_agents_rolled_out(api)
+            # Helm calls a revision deployed before its pods run.
+            is_deployed = cilium_agents.rollout_reason(api) is None
         kubelets = [node.kubelet_version.removeprefix("v") for node in nodes]
         return {
             "talos": _behind([node.talos_version or "" for node in nodes], desired["talos"]),
@@ -184,14 +186,6 @@ def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Vers
             "cilium": (desired if is_deployed else last or desired)["cilium"],
         }
     return last
-
-
-def _have_agents_rolled_out(api: KubernetesApi) -> bool:
-    """Helm calls a revision deployed before its pods run."""
-    agents = api.call("GET", f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/cilium") or {}
-    status = agents.get("status") or {}
-    running = min(status.get("updatedNumberScheduled", 0), status.get("numberReady", 0))
-    return bool(running >= status.get("desiredNumberScheduled", 0))
 
 
 def _behind(running: Sequence[str], desired: str) -> str:

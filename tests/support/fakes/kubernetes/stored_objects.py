@@ -112,6 +112,7 @@ class StoredObjects:
     def add(self, collection: str, manifest: Mapping[str, Any]) -> None:
         pods = {"observedGeneration": 1, "readyReplicas": 1}
         pods |= {"numberReady": 2, "desiredNumberScheduled": 2, "updatedNumberScheduled": 2}
+        pods |= {"numberAvailable": 2}
         path = f"{collection}/{manifest['metadata']['name']}"
         self.objects[path] = {"spec": {}, "status": pods, **manifest}
 

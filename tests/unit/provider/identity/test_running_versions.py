@@ -12,6 +12,7 @@ from tests.support.certificates import kubeconfig
 from tests.support.fakes.kubernetes.stored_objects import APPS, StoredObjects
 
 OLD = {"talos": "v1.14.8", "kubernetes": "1.36.8", "cilium": "1.20.5"}
+ROLLED_OUT = {"observedGeneration": 2, "updatedNumberScheduled": 2, "numberAvailable": 2}
 NEW = {**OLD, "talos": "v1.14.10"}
 
 
@@ -83,12 +84,14 @@ def test_an_unreachable_cluster_keeps_its_previous_versions(runs: Runs) -> None:
     assert (runs.start(NEW), runs.end()) == (OLD, OLD)
 
 
-def test_a_cilium_version_whose_agents_do_not_start_is_not_running(runs: Runs) -> None:
+@pytest.mark.parametrize("lagging", ROLLED_OUT)
+def test_a_cilium_version_runs_only_after_its_agents_have_rolled_out(runs: Runs, lagging) -> None:
     upgraded = {**OLD, "cilium": "1.20.6"}
     runs.start(upgraded)
-    status = {"desiredNumberScheduled": 2, "updatedNumberScheduled": 2, "numberReady": 0}
-    runs.cluster.add(f"{APPS}/daemonsets", {"metadata": {"name": "cilium"}, "status": status})
+    status = {**ROLLED_OUT, "desiredNumberScheduled": 2, "numberReady": 2, lagging: 1}
+    metadata = {"name": "cilium", "generation": 2}
+    runs.cluster.add(f"{APPS}/daemonsets", {"metadata": metadata, "status": status})
     assert runs.start(upgraded) == OLD
 
-    status["numberReady"] = 2
+    status.update(ROLLED_OUT)
     assert runs.start(upgraded) == upgraded
