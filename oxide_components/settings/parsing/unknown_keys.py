@@ -3,6 +3,7 @@
 import difflib
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from oxide_components.common.formats.spellings import bare
@@ -79,6 +80,38 @@ _HETZNER_TOKEN: Final = re.compile("(hcloud|hetzner|hetznercloud)?(api)?token")
 _SECRET: Final = re.compile("token|secret|passw|credential|privatekey|apikey|accesskey")
 
 
+_NO_SUCH_KEY: Final = "is set for a key that does not exist"
+_HIDDEN: Final = "a value"
+
+
+@dataclass(frozen=True, kw_only=True)
+class _UnknownKey:
+    above: str
+    key: str
+    value: Any = field(repr=False)
+
+    @property
+    def name(self) -> str:
+        """The key, without the list index that a top-level key can have."""
+        return self.key if self.above else self.key.partition("[")[0]
+
+    @property
+    def path(self) -> str:
+        return inside(self.above, self.key) if self.above else self.key
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Suggestion:
+    setting: Setting
+    path: str
+    """Where the value belongs."""
+    sibling: str | None
+    """The setting's key, if it is in the same mapping as the unknown key."""
+    is_certain: bool
+    is_missing_path_flag: bool
+    """Whether the key is the setting's whole path."""
+
+
 def report_unknown(
     report: Report,
     above: str,
@@ -93,58 +126,91 @@ def report_unknown(
 
     Return the key of the same mapping that the user probably meant, or None if there is none.
     """
-    name, path = (key, inside(above, key)) if above else (key.partition("[")[0], key)
-    reason = "is set for a key that does not exist"
-    hidden = "a value"
+    unknown = _UnknownKey(above=above, key=key, value=value)
+    suggestion = _suggestion(unknown, kind)
+    if suggestion is None:
+        report.add(_problem_without_suggestion(report, unknown, kind))
+        return None
+    is_shown = accepts(suggestion.setting, value) and key not in report.secret_keys
+    report.add(_problem_with_suggestion(report, unknown, suggestion, is_shown=is_shown))
+    return suggestion.sibling
+
+
+def _suggestion(unknown: _UnknownKey, kind: Any) -> _Suggestion | None:
+    above, name = unknown.above, unknown.name
     settings = dict(_walk(settings_of(kind)))
     top_level = _top_level_key(above, name, settings.values())
     paths = _paths_by_name(settings, _OTHER_NAMES.get(kind.__name__, {}))
-    right = top_level or paths.get(bare(name)) or _most_similar(bare(name), settings)
-    if right is None:
-        known = ", ".join(setting.key for setting in settings_of(kind))
-        fix = f"use {known}" if above else "docs/configuration.md lists all keys"
-        if "token" in bare(key) and not above:
-            fix = f"Hetzner's token is {TOKEN}"
-            is_token = _HETZNER_TOKEN.fullmatch(bare(key))
-            if is_token and report.from_stack and report.obstacle(path) is not None:
-                again = set_command(TOKEN, secret=True)
-                fix += f": {remove_command(key, whole=True)}, then {again}"
-        if above and report.is_secret(above):
+    meant = top_level or paths.get(bare(name)) or _most_similar(bare(name), settings)
+    if meant is None:
+        return None
+    path = f"{above}.{meant}" if above and not top_level else meant
+    is_missing_path_flag = path in (name, unknown.key) and not top_level
+    is_certain = _is_certain(above, name, meant, paths, is_top_level=bool(top_level))
+    if name != unknown.key and not is_missing_path_flag:
+        # A command would replace the whole list with this entry.
+        is_certain = False
+    return _Suggestion(
+        setting=SETTINGS_BY_KEY[meant] if top_level else settings[meant],
+        path=unknown.key if is_missing_path_flag else path,
+        sibling=None if "." in meant or top_level else meant,
+        is_certain=is_certain,
+        is_missing_path_flag=is_missing_path_flag,
+    )
+
+
+def _problem_without_suggestion(report: Report, unknown: _UnknownKey, kind: Any) -> Problem:
+    if unknown.above:
+        fix = f"use {', '.join(setting.key for setting in settings_of(kind))}"
+        if report.is_secret(unknown.above):
             # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may be
             # the second half of a secret.
-            path = above
-            reason = "has a key that does not exist"
-        report.add(Problem(path, hidden, reason, fix))
-        return None
-    where = f"{above}.{right}" if above and not top_level else right
-    setting = SETTINGS_BY_KEY[right] if top_level else settings[right]
-    fix = f"did you mean {where}?"
-    is_certain = _is_certain(above, name, right, paths, is_top_level=bool(top_level))
-    if where in (name, key) and not top_level:
-        where = key
-        fix = ""
+            return Problem(unknown.above, _HIDDEN, "has a key that does not exist", fix)
+    elif "token" in bare(unknown.key):
+        fix = f"Hetzner's token is {TOKEN}"
+        is_token = _HETZNER_TOKEN.fullmatch(bare(unknown.key))
+        if is_token and report.from_stack and report.obstacle(unknown.path) is not None:
+            again = set_command(TOKEN, secret=True)
+            fix += f": {remove_command(unknown.key, whole=True)}, then {again}"
+    else:
+        fix = "docs/configuration.md lists all keys"
+    return Problem(unknown.path, _HIDDEN, _NO_SUCH_KEY, fix)
+
+
+def _problem_with_suggestion(
+    report: Report, unknown: _UnknownKey, suggestion: _Suggestion, *, is_shown: bool
+) -> Problem:
+    commands = _move_commands(report, unknown, suggestion, is_shown=is_shown)
+    if suggestion.is_missing_path_flag:
         reason = "was set without --path, so Pulumi stored the whole path as the name of one key"
-    elif name != key:
-        # The command would replace the whole list with this entry.
-        is_certain = False
-    is_valid = accepts(setting, value) and key not in report.secret_keys
-    is_single = not isinstance(value, dict | list)
-    top = re.split(r"[.\[]", where)[0]
+        fix = commands
+    else:
+        reason = _NO_SUCH_KEY
+        fix = f"did you mean {suggestion.path}? {commands}".strip()
+    running_fix = if_created_with(fix) if suggestion.path in PERMANENT_PATHS else ""
+    shown = show(unknown.value) if is_shown else _HIDDEN
+    return Problem(unknown.path, shown, reason, fix, running_fix=running_fix)
+
+
+def _move_commands(
+    report: Report, unknown: _UnknownKey, suggestion: _Suggestion, *, is_shown: bool
+) -> str:
+    """Return the commands that move the value to the suggested setting, or "" if none are safe."""
+    value = unknown.value
+    top = re.split(r"[.\[]", suggestion.path)[0]
     # If the stack file stores the top-level setting as one string, suggest no command: Pulumi would
     # replace the string with a new mapping, and the other values in it would be lost.
-    is_lost = top != where and top in report.texts and report.written.get(top)
-    has_credentials = is_valid and without_credentials(str(value)) != str(value)
-    can_move = is_certain and is_single and not is_lost and not has_credentials
-    if report.from_stack and can_move and report.obstacle(path) is not None:
-        may_be_secret = SECRET in SETTINGS_BY_KEY[top].notes
-        is_secret = NEVER_SHOWN in setting.notes or (key in report.secret_keys and may_be_secret)
-        text = show(value) if isinstance(value, bool) else str(value)
-        command = set_command(where, text if is_valid else None, secret=is_secret)
-        fix += f" {remove_command(path, whole=not above)}, then {command}"
-    running_fix = if_created_with(fix.strip()) if where in PERMANENT_PATHS else ""
-    shown = show(value) if is_valid else hidden
-    report.add(Problem(path, shown, reason, fix.strip(), running_fix=running_fix))
-    return None if "." in right or top_level else right
+    is_lost = top != suggestion.path and top in report.texts and report.written.get(top)
+    is_single = not isinstance(value, dict | list)
+    has_credentials = is_shown and without_credentials(str(value)) != str(value)
+    can_move = suggestion.is_certain and is_single and not is_lost and not has_credentials
+    if not (report.from_stack and can_move) or report.obstacle(unknown.path) is None:
+        return ""
+    stays_secret = unknown.key in report.secret_keys and SECRET in SETTINGS_BY_KEY[top].notes
+    is_secret = NEVER_SHOWN in suggestion.setting.notes or stays_secret
+    text = show(value) if isinstance(value, bool) else str(value)
+    command = set_command(suggestion.path, text if is_shown else None, secret=is_secret)
+    return f"{remove_command(unknown.path, whole=not unknown.above)}, then {command}"
 
 
 def _top_level_key(group: str, name: str, members: Iterable[Setting]) -> str | None:
