@@ -26,7 +26,7 @@ from oxide_components.common.facts.versions import (
 )
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
-from oxide_components.common.formats.user_files import secrets_problem, whole_path
+from oxide_components.common.formats.user_files import read_text, secrets_problem, whole_path
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
 from oxide_components.own_command import spelled
@@ -109,12 +109,13 @@ def _read(file: str) -> tuple[str, str, list[str]]:
     the list of endpoints is empty.
     """
     try:
-        text = Path(whole_path(file)).read_text("utf-8-sig", "replace")
+        text, _ = read_text(whole_path(file))
+    except ValueError as error:
+        raise OxideError(f"{file} {error}") from None
+    try:
         documents = [
             document for document in go_yaml.load_all(text) if isinstance(document, Mapping)
         ]
-    except OSError as error:
-        raise OxideError(f"{file} cannot be read: {error.strerror}") from None
     except go_yaml.LimitError as error:
         raise OxideError(f"{file} {error}") from None
     except go_yaml.YAMLError:

@@ -5,7 +5,6 @@ A YAML library would write the whole file again, in its own style. This module e
 parses the result to check that nothing else has changed.
 """
 
-import codecs
 import json
 import re
 from collections.abc import Iterator
@@ -22,25 +21,19 @@ from oxide_components.errors import OxideError
 DIRECTORY: Final = "bin"
 
 _ENTRY: Final = {"name": "oxide", "path": DIRECTORY}
-_ENCODINGS: Final = {
-    codecs.BOM_UTF8: "utf-8",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-    b"": "utf-8",
-}
 _NEWLINE: Final = re.compile(r"\r\n?|\n")
 
 
 def with_entry(file: Path, project: dict[str, Any]) -> bytes:
     """Return the file's content with Oxide's entry added, or with that entry's path corrected."""
     content = file.read_bytes()
-    bom = next(filter(content.startswith, _ENCODINGS))
-    text = content.removeprefix(bom).decode(_ENCODINGS[bom])
+    encoding = json.detect_encoding(content)
+    text = content.decode(encoding)
     expected = _expected(file, project)
     for edited in _edits(text, project, is_json=file.suffix == ".json"):
         with suppress(go_yaml.YAMLError):
             if go_yaml.load_all(edited)[0] == expected:
-                return bom + edited.encode(_ENCODINGS[bom])
+                return edited.encode(encoding)
     raise _manual_edit(file, "plugins cannot be edited safely, for example because of an alias")
 
 

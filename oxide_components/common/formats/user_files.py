@@ -1,7 +1,7 @@
-"""Reads and validates the user's age key files and Talos machine secrets files."""
+"""Reads the user's text files, and validates age key files and Talos machine secrets files."""
 
 import base64
-import codecs
+import json
 import os
 import re
 from collections.abc import Iterator, Mapping
@@ -44,6 +44,9 @@ Recognizes files that users mistake for a Talos machine secrets file. Maps a top
 file to the reason and the fix to report.
 """
 
+_TALOS_ENCODINGS: Final = ("utf-8", "utf-8-sig", "utf-16")
+"""Talos recognizes UTF-16 only by a byte order mark."""
+
 _TEXTS: Final = ("cluster.id", "cluster.secret", "secrets.bootstraptoken", "trustdinfo.token")
 _ENCRYPTION: Final = ("secrets.secretboxencryptionsecret", "secrets.aescbcencryptionsecret")
 _PAIRS: Final = ("certs.etcd", "certs.k8s", "certs.k8saggregator", "certs.os")
@@ -66,13 +69,11 @@ def with_variables(text: str) -> str:
     return re.sub(r"\$(\w+|\{[^{}]*\})", lambda match: os.path.expandvars(match[0]), text)
 
 
-def _decoded(file: str) -> tuple[str, bool]:
+def read_text(file: str) -> tuple[str, str]:
     """
-    Return a file's text, and whether Talos would decode the file in the same way.
+    Return the text of a file in any Unicode encoding, and that encoding.
 
-    This function reads UTF-8 and UTF-16, with or without a byte order mark. Talos recognizes UTF-16
-    only with one. Invalid bytes become U+FFFD. Raises ValueError if the file is unreadable, too
-    large or empty.
+    Invalid bytes become U+FFFD. Raises ValueError if the file is unreadable, too large or empty.
     """
     try:
         with open(file, "rb") as stream:
@@ -81,16 +82,11 @@ def _decoded(file: str) -> tuple[str, bool]:
         raise ValueError(f"cannot be read: {(error.strerror or str(error)).lower()}") from None
     if len(data) > go_yaml.MAX_SIZE:
         raise ValueError(f"is larger than {go_yaml.MAX_SIZE_TEXT}")
-    encoding = "utf-8-sig"
-    is_marked = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    if is_marked:
-        encoding = "utf-16"
-    elif b"\0" in data[:2]:
-        encoding = "utf-16-be" if data.startswith(b"\0") else "utf-16-le"
+    encoding = json.detect_encoding(data)
     text = data.decode(encoding, "replace")
     if not text.strip():
         raise ValueError("is empty")
-    return text, is_marked or b"\0" not in data
+    return text, encoding
 
 
 def public_key(value: object) -> str | None:
@@ -121,7 +117,7 @@ def private_keys(file: str) -> list[Any]:
     """
     import pyrage
 
-    text, _ = _decoded(file)
+    text, _ = read_text(file)
     lines = [line for line in text.splitlines() if not line.lstrip("\"' \t;").startswith("#")]
     try:
         # Parsing verifies the key's checksum, which detects truncation and typos.
@@ -161,10 +157,10 @@ def secrets_problem(file: str) -> tuple[str, str] | None:
     The fix is empty if there is no specific advice. Neither string quotes a value from the file.
     """
     try:
-        text, is_clear = _decoded(file)
+        text, encoding = read_text(file)
     except ValueError as error:
         return str(error), ""
-    if "\ufffd" in text or not is_clear:
+    if "\ufffd" in text or "\0" in text or encoding not in _TALOS_ENCODINGS:
         return "is saved in an encoding that Talos does not read", "save it as UTF-8"
     if "$ANSIBLE_VAULT" in text or "age-encryption.org" in text or "AGE ENCRYPTED FILE" in text:
         return "is encrypted", "decrypt it for this run"

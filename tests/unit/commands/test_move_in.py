@@ -136,3 +136,15 @@ def test_the_error_for_a_broken_machine_config_does_not_quote_it(tmp_path):
         move_in._read(str(file))
 
     assert "planted" not in "".join(traceback.format_exception(caught.value))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
+def test_a_talosconfig_is_read_as_windows_saves_it(tmp_path, encoding):
+    lines = ["# Schl\u00fcssel", "context: old", "contexts: {old: {endpoints: [192.0.2.1]}}"]
+    file = tmp_path / "talosconfig"
+    file.write_text("\n".join(lines), encoding, newline="\r\n")
+
+    talosconfig, _, endpoints = move_in._read(str(file))
+
+    assert talosconfig.splitlines()[1:] == lines[1:]
+    assert endpoints == ["192.0.2.1"]

@@ -14,12 +14,15 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
+from hypothesis import given
+from hypothesis import strategies as st
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.user_files import (
     key_file_problem,
     private_keys,
     public_key,
+    read_text,
     secrets_problem,
     whole_path,
 )
@@ -106,6 +109,14 @@ def test_an_age_key_is_extracted_from_surrounding_text(file: Path, text: str) ->
     file.write_text(text)
 
     assert list(map(str, private_keys(str(file)))) == [PRIVATE]
+
+
+@given(st.text(st.characters(codec="utf-8", exclude_characters="\0\ufeff")).filter(str.strip))
+def test_utf8_is_never_taken_for_another_encoding(tmp_path_factory, text: str) -> None:
+    file = tmp_path_factory.getbasetemp() / "utf8"
+    file.write_bytes(text.encode())
+
+    assert read_text(str(file)) == (text, "utf-8")
 
 
 def test_a_key_file_with_a_non_utf8_comment_is_accepted(file: Path) -> None:
