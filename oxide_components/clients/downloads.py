@@ -1,6 +1,7 @@
-"""Downloads small files over HTTP or HTTPS."""
+"""Downloads small files, and defines which CAs Oxide trusts on the internet."""
 
 import ssl
+from functools import cache
 from typing import Any
 
 import requests
@@ -8,7 +9,13 @@ import urllib3
 from requests.adapters import HTTPAdapter
 
 
-class _SystemTrustAdapter(HTTPAdapter):
+@cache
+def _tls_context() -> ssl.SSLContext:
+    """Loading the system's CAs is slow. urllib3 adds those of requests when it connects."""
+    return ssl.create_default_context()
+
+
+class SystemTrustAdapter(HTTPAdapter):
     """
     Trusts the system's CAs in addition to the bundle of requests.
 
@@ -17,7 +24,12 @@ class _SystemTrustAdapter(HTTPAdapter):
 
     def build_connection_pool_key_attributes(self, *args: Any, **options: Any) -> Any:
         host, pool = super().build_connection_pool_key_attributes(*args, **options)
-        return host, {**pool, "ssl_context": ssl.create_default_context()}
+        return host, {**pool, "ssl_context": _tls_context()}
+
+    def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
+        if proxy.lower().startswith("https:"):
+            options["proxy_ssl_context"] = _tls_context()
+        return super().proxy_manager_for(proxy, **options)
 
 
 class _SessionWithoutNetrc(requests.Session):
@@ -43,7 +55,7 @@ def download(url: str, *, max_bytes: int, timeout: float) -> bytes:
     """Return the first `max_bytes` of a file, or raise OSError with a short reason."""
     try:
         with _SessionWithoutNetrc() as session:
-            session.mount("https://", _SystemTrustAdapter())
+            session.mount("https://", SystemTrustAdapter())
             with session.get(url, timeout=timeout, stream=True) as response:
                 if not response.ok:
                     raise OSError(f"HTTP status {response.status_code}")

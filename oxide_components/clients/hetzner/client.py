@@ -1,16 +1,14 @@
 """Creates the Hetzner API client, and defines which requests are retried and for how long."""
 
-import ssl
 import time
 from collections.abc import Callable
-from functools import partial
 from typing import Any, Final, Protocol, TypeVar
 
 from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
 from requests import RequestException, Response
 
-from oxide_components.clients.downloads import is_untrusted
+from oxide_components.clients.downloads import SystemTrustAdapter, is_untrusted
 from oxide_components.common.private_names import require
 
 from .clock import set_clock
@@ -138,10 +136,11 @@ def hetzner_client(
         poll_max_retries=ACTION_TIMEOUT,
         **address,
     )
-    # hcloud has no public way to set the retry policy or to wrap the requests of all its clients.
+    # hcloud has no public way to set the retry policy or the CAs, or to wrap all requests.
     require("hcloud", client, "_client")
     base = client._client
-    require("hcloud", base, "_retry_max_retries", "request")
+    require("hcloud", base, "_retry_max_retries", "_session", "request")
+    base._session.mount("https://", SystemTrustAdapter())
     # Disable the client's own retries, which would ignore the deadline.
     base._retry_max_retries = 0
     ask = base.request
@@ -174,33 +173,22 @@ def hetzner_client(
 def _request_once(
     client: Client, send: Callable[..., Any], method: str, url: str, **options: Any
 ) -> Any:
-    responses: list[Response] = []
-    hooks = {"response": lambda response, **_: responses.append(response)}
+    status = 0
+
+    def note_response(response: Response, **_: Any) -> None:
+        nonlocal status
+        status = response.status_code
+        set_clock(response.headers.get("Date", ""))
+
+    hooks = {"response": note_response}
     try:
         # Without `auth`, requests would replace the token with a login from ~/.netrc.
-        answer = _with_system_trust(
-            partial(send, method, url, hooks=hooks, auth=lambda request: request, **options)
-        )
+        answer = send(method, url, hooks=hooks, auth=lambda request: request, **options)
     except APIException as error:
         # hcloud drops the status of a response that has an error code.
-        error.http_status = responses[-1].status_code  # type: ignore[attr-defined]
+        error.http_status = status  # type: ignore[attr-defined]
         raise
-    for response in responses:
-        set_clock(response.headers.get("Date", ""))
     if method == "GET":
         require_fields(answer)
         add_servers_of_volumes(answer, client)
     return answer
-
-
-def _with_system_trust(send: Callable[..., Any]) -> Any:
-    """Try the CAs of requests, then those of the system. hcloud takes only one store at a time."""
-    system = ssl.get_default_verify_paths()
-    stores = [True, *filter(None, (system.cafile, system.capath))]
-    for store in stores[:-1]:
-        try:
-            return send(verify=store)
-        except RequestException as error:
-            if not is_untrusted(error):
-                raise
-    return send(verify=stores[-1])

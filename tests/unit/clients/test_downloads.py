@@ -6,7 +6,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer, SimpleHTTPRequestHan
 
 import pytest
 
-from oxide_components.clients.downloads import download
+from oxide_components.clients.downloads import _tls_context, download
 from oxide_components.clients.hetzner.api import explained
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.errors import OxideError
@@ -25,6 +25,7 @@ def certificate(tmp_path, monkeypatch):
         monkeypatch.setenv(variable, str(tmp_path / "missing"))
     for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
         monkeypatch.delenv(variable, raising=False)
+    _tls_context.cache_clear()
     (tmp_path / "hush").write_text(ADDRESS)
     server = HTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path))
     url = f"{enable_tls(server, file)}/hush"
@@ -63,6 +64,8 @@ def test_the_advice_for_an_unknown_ca_at_hetzner_works(certificate, monkeypatch,
         hetzner.servers.get_all()
 
     monkeypatch.setenv("SSL_CERT_FILE", certificate)
+    # As in the next run.
+    _tls_context.cache_clear()
 
     assert hetzner.servers.get_all() == []
 

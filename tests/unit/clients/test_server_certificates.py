@@ -7,10 +7,12 @@ import shutil
 import subprocess
 from contextlib import ExitStack, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from unittest.mock import Mock
 
 import pytest
-from requests.exceptions import SSLError
+from requests.exceptions import ProxyError, SSLError
 
+from oxide_components.clients import downloads
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.errors import OxideError
@@ -57,6 +59,7 @@ def system_ca(tmp_path, monkeypatch):
     certificate = new_certificate(tmp_path / "system.pem")
     monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
     monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path / "missing"))
+    downloads._tls_context.cache_clear()
     return certificate
 
 
@@ -120,6 +123,37 @@ def test_hetzner_gets_no_token_if_no_trust_store_has_its_ca(private_ca):
     with serving(server), pytest.raises(SSLError, match="CERTIFICATE_VERIFY_FAILED"):
         hetzner.request("GET", "/")
     assert server.requests == []
+
+
+@pytest.mark.parametrize("route", ["direct", "proxy"])
+@pytest.mark.parametrize("store", ["system", "REQUESTS_CA_BUNDLE"])
+def test_hetzner_is_trusted_at_the_first_attempt_if_either_store_has_its_ca(
+    system_ca, private_ca, monkeypatch, store, route
+):
+    monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(private_ca))
+    server = Server(system_ca if store == "system" else private_ca)
+    if route == "proxy":
+        monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{server.server_port}")
+    else:
+        enable_tls(server, server.certificate)
+    server.get_request = Mock(wraps=server.get_request)
+    url = f"https://127.0.0.1:{server.server_port}"
+
+    with serving(server):
+        hetzner_client("planted", url, timeout=TIMEOUT, given_up=lambda: True).request("GET", "/")
+
+    assert (server.requests, server.get_request.call_count) == (["/"], 1)
+
+
+def test_an_https_proxy_with_a_ca_of_the_system_is_trusted(system_ca, monkeypatch):
+    proxy = HTTPServer(("127.0.0.1", 0), BaseHTTPRequestHandler)
+    url = enable_tls(proxy, system_ca)
+    monkeypatch.setenv("HTTPS_PROXY", url)
+    hetzner = hetzner_client("planted", url, timeout=TIMEOUT, given_up=lambda: True)
+
+    # This proxy opens no tunnel, but its answer comes only after the handshake.
+    with serving(proxy), pytest.raises(ProxyError, match="Tunnel connection failed: 501"):
+        hetzner.request("GET", "/")
 
 
 def test_a_bucket_gets_requests_only_once_its_ca_is_trusted(private_ca, tmp_path, monkeypatch):

@@ -18,7 +18,7 @@ from oxide_components.errors import OxideError
 from tests.support.recording import record
 
 
-@pytest.mark.parametrize("name", ["_client", "_retry_max_retries"])
+@pytest.mark.parametrize("name", ["_client", "_retry_max_retries", "_session"])
 def test_a_missing_private_attribute_of_hcloud_is_reported(
     monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:

@@ -1,5 +1,7 @@
 """Which snapshot a cluster uses as its Talos image, and the state after a failed build."""
 
+import io
+import json
 import lzma
 import os
 import shutil
@@ -15,9 +17,10 @@ from typing import Any
 
 import pytest
 from hcloud import APIException, Client
-from hcloud._client import ClientBase
 from hcloud.images import Image, ImagesClient
 from hcloud.server_types import ServerType
+from requests import Response
+from requests.adapters import HTTPAdapter
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running, send_request
@@ -191,8 +194,17 @@ def test_the_builder_tries_other_network_zones_last(
     assert used_locations[0] in locations.split(",")
 
 
-def _action_of(seconds: float, clock: list[float]) -> dict[str, Any]:
-    return {"id": 1, "status": "running" if clock[0] < seconds else "success", "progress": 0}
+def _answer_with_long_action(monkeypatch: pytest.MonkeyPatch, clock: list[float]) -> None:
+    """Let every request return an action that takes 14 minutes."""
+
+    def send(*_: object, **__: object) -> Response:
+        action = {"id": 1, "status": "running" if clock[0] < 840 else "success", "progress": 0}
+        response = Response()
+        response.status_code = 200
+        response.raw = io.BytesIO(json.dumps({"action": action}).encode())
+        return response
+
+    monkeypatch.setattr(HTTPAdapter, "send", send)
 
 
 @pytest.fixture
@@ -213,7 +225,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 def test_an_action_may_take_fourteen_minutes(
     monkeypatch: pytest.MonkeyPatch, clock: list[float], is_temporary: bool
 ) -> None:
-    monkeypatch.setattr(ClientBase, "request", lambda *_, **__: {"action": _action_of(840, clock)})
+    _answer_with_long_action(monkeypatch, clock)
     action = hetzner_client(TOKEN, None, timeout=1).actions.get_by_id(1)
 
     if is_temporary:
@@ -227,7 +239,7 @@ def test_an_action_may_take_fourteen_minutes(
 def test_ctrl_c_ends_the_wait_for_any_action_within_two_minutes(
     monkeypatch: pytest.MonkeyPatch, clock: list[float]
 ) -> None:
-    monkeypatch.setattr(ClientBase, "request", lambda *_, **__: {"action": _action_of(840, clock)})
+    _answer_with_long_action(monkeypatch, clock)
     action = hetzner_client(TOKEN, None, timeout=1, given_up=lambda: True).actions.get_by_id(1)
 
     with pytest.raises(APIException, match="interrupted"):
