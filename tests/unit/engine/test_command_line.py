@@ -3,9 +3,9 @@
 import shlex
 import subprocess
 
+import psutil
 import pytest
 
-from oxide_components.common.process import process_table
 from oxide_components.engine.command_line import EngineCommand, engine_command, parse_command
 
 
@@ -60,9 +60,7 @@ def test_text_that_resembles_an_option_sets_none(arguments):
     assert _parsed(f"up {arguments}") == _parsed("up")
 
 
-@pytest.mark.parametrize("proc", ["/proc", "/no-proc"])
-def test_the_command_is_read_from_the_parent_process(monkeypatch, tmp_path, proc):
-    monkeypatch.setattr(process_table, "_PROC", tmp_path / proc)
+def test_the_command_is_read_from_the_parent_process(monkeypatch, tmp_path):
     (tmp_path / "destroy").write_text("echo; read line")
     words = ["/my tools/pulumi", "destroy", "-s", "org/pulumi", "--yes"]
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
@@ -74,12 +72,10 @@ def test_the_command_is_read_from_the_parent_process(monkeypatch, tmp_path, proc
         assert engine_command().stack == "org/pulumi"
 
 
-@pytest.mark.parametrize("proc", ["/proc", "/no-proc"])
 @pytest.mark.parametrize(
     ("parent", "operation"), [("pulumi-language-python", "destroy"), ("pulumi", "unknown")]
 )
-def test_only_a_language_host_is_skipped(monkeypatch, tmp_path, proc, parent, operation):
-    monkeypatch.setattr(process_table, "_PROC", tmp_path / proc)
+def test_only_a_language_host_is_skipped(monkeypatch, tmp_path, parent, operation):
     (tmp_path / "import").write_text("echo $$; read line")
     (tmp_path / "destroy").write_text(f"(exec -a '/my tools/{parent}' bash import); true")
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
@@ -92,8 +88,8 @@ def test_only_a_language_host_is_skipped(monkeypatch, tmp_path, proc, parent, op
         assert engine_command().operation == operation
 
 
-def test_without_proc_and_ps_the_command_is_unknown(monkeypatch, tmp_path):
-    monkeypatch.setattr(process_table, "_PROC", tmp_path)
-    monkeypatch.setenv("PATH", str(tmp_path))
+@pytest.mark.skipif(not psutil.LINUX, reason="only Linux needs /proc")
+def test_without_proc_the_command_is_unknown(monkeypatch, tmp_path):
+    monkeypatch.setattr("psutil.PROCFS_PATH", str(tmp_path))
 
     assert engine_command() == EngineCommand("unknown", may_use_plan=True)

@@ -37,8 +37,6 @@ def test_a_destroy_of_everything_gets_advice_that_starts_with_the_fix(
     "command",
     [
         ["pulumi", "up", "-m", "scale down workers"],
-        # As `ps` shows it.
-        ["pulumi", "up", "-m", "scale", "down", "workers"],
         ["pulumi", "--cwd", "destroy", "up"],
         ["pulumi", "up", "--stack", "destroy"],
         ["pulumi", "destroy", "--exclude-protected"],

@@ -1,6 +1,5 @@
 """Plugins that outlived their engine."""
 
-import shutil
 import socket
 import subprocess
 import sys
@@ -9,7 +8,7 @@ from contextlib import ExitStack
 
 import pytest
 
-from oxide_components.common.process import orphans, process_table
+from oxide_components.common.process import orphans
 from oxide_components.common.process.orphans import Plugin, end_orphans, plugins
 
 LISTING = """\
@@ -126,11 +125,7 @@ def start_orphan(monkeypatch):
         yield start
 
 
-@pytest.mark.parametrize("proc", ["/proc", "/no-proc"])
-def test_only_the_orphans_of_this_project_are_terminated(start_orphan, project, monkeypatch, proc):
-    if proc != "/proc" and not shutil.which("lsof"):
-        pytest.skip("needs lsof")
-    monkeypatch.setattr(process_table, "_PROC", project / proc)
+def test_only_the_orphans_of_this_project_are_terminated(start_orphan, project, monkeypatch):
     own = [start_orphan(project), start_orphan(project / "src")]
     others = [start_orphan(project.parent)]
     for folder in (project / "nested", project.with_name("my project 2")):
