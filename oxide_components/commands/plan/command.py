@@ -219,12 +219,9 @@ def as_text(plan: Plan, *, markdown: bool) -> str:
 
 def _as_data(plan: Plan) -> dict[str, Any]:
     data = asdict(plan)
-    # Scripts depend on the values of earlier releases.
     data["others"] = [change.text for change in plan.others]
     for node, step in zip(plan.nodes, data["nodes"], strict=True):
         step["etcd"] = node.votes_text
-        if step["effect"] in (Effect.UNCERTAIN, Effect.SERVING):
-            step["effect"] = "changed in service"
     return data
 
 

@@ -304,14 +304,14 @@ def test_a_message_with_a_list_keeps_its_lines(markdown: bool) -> None:
     assert "- Permanent:\n  - location: nbg1\n  - size: 100" in as_text(plan, markdown=markdown)
 
 
-def test_json_keeps_the_released_name_of_an_effect(monkeypatch, capsys) -> None:
+def test_json_names_an_effect_as_the_table_does(monkeypatch, capsys) -> None:
     preview = (FOLDER / "label.json").read_text()
     monkeypatch.setattr(dispatch, "PulumiCli", lambda *_: _Pulumi(preview, 0))
 
     main(["plan", "--json"])
 
     nodes = json.loads(capsys.readouterr().out)["nodes"]
-    assert {node["effect"] for node in nodes} == {"changed in service"}
+    assert {node["effect"] for node in nodes} == {"no reboot"}
 
 
 def test_slow_pods_are_mentioned_only_if_a_node_may_be_drained() -> None:
