@@ -22,13 +22,12 @@ from .hetzner import server_types, ssh_key
 from .identity import cluster_identity as identity
 from .identity import running_versions
 from .machine_config import config_check
-from .nodes import running_kubernetes
+from .nodes import older_releases, running_kubernetes
 from .nodes.resources import (
     kubernetes_version,
     node,
     node_config,
     replaced_workers,
-    retired,
     roster,
 )
 from .rotation import authorities, rotation_pass
@@ -50,9 +49,9 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     kubernetes_version.KubernetesVersion,
     node.Node,
     node_config.NodeConfig,
+    older_releases.Repairs,
     random_secrets.IpsecKey,
     random_secrets.Passphrase,
-    retired.Repairs,
     release_drift.ReleaseDrift,
     replaced_workers.ReplacedWorkers,
     rollout.Rollout,

@@ -25,11 +25,11 @@ from oxide_components.provider.hetzner.image_resource import TalosImage
 from oxide_components.provider.hetzner.server_types import ServerTypes
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.identity.props import IdentityProps
+from oxide_components.provider.nodes.older_releases import Repairs
 from oxide_components.provider.nodes.preview.announcement import Effect
 from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.nodes.resources.node_config import NodeConfig
 from oxide_components.provider.nodes.resources.node_props import NodeProps
-from oxide_components.provider.nodes.resources.retired import Repairs
 from oxide_components.provider.nodes.resources.roster import Roster
 from oxide_components.settings.cost import Span
 
