@@ -53,7 +53,7 @@ def check_dependency(project: Path) -> None:
             )
         return
     file = project / "requirements.txt"
-    if not file.exists() or not _OXIDE_LINE.search(file.read_text()):
+    if not file.exists() or not _OXIDE_LINE.search(_text_of(file)):
         raise OxideError(
             f"{file} does not install Oxide; add the line `{_NAME} @ new`, which this command then "
             "replaces"
@@ -84,15 +84,20 @@ def _uses_uv(project: Path) -> bool:
     """Return whether Pulumi installs the project with uv. It also detects uv by the lock file."""
     if not (project / "pyproject.toml").exists():
         return False
-    if named := _TOOLCHAIN.search((project / "Pulumi.yaml").read_text()):
+    if named := _TOOLCHAIN.search(_text_of(project / "Pulumi.yaml")):
         return named[1] == "uv"
     return any((folder / "uv.lock").exists() for folder in (project, *project.parents))
+
+
+def _text_of(file: Path) -> str:
+    """Like pip and Pulumi, accept the UTF-16 and the byte order marks of Windows."""
+    return file.read_text(json.detect_encoding(file.read_bytes()), "replace")
 
 
 def _add_with_pip(project: Path, line: str) -> None:
     shutil.copyfile(FILES / "requirements.txt", project / _CONSTRAINTS)
     requirements = (project / "requirements.txt").resolve()
-    text = _OXIDE_LINE.sub(lambda _: line, requirements.read_text())
+    text = _OXIDE_LINE.sub(lambda _: line, _text_of(requirements))
     if f"-c {_CONSTRAINTS}" not in text:
         text = f"-c {_CONSTRAINTS}\n{text}"
     pending = requirements.with_suffix(".new")

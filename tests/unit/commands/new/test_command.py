@@ -306,6 +306,19 @@ def uv_project(existing_project: Path) -> Path:
     return existing_project
 
 
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
+def test_requirements_are_read_as_windows_saves_them(
+    user: User, existing_project: Path, encoding: str
+) -> None:
+    text = f"./{OLD_WHEEL}\npulumi-random\n# f\u00fcr prod\n"
+    (existing_project / "requirements.txt").write_text(text, encoding, newline="\r\n")
+
+    assert user.new() == 0
+
+    (wheel,) = existing_project.glob("*.whl")
+    assert user.requirements[:3] == ["-c oxide-constraints.txt", f"./{wheel.name}", "pulumi-random"]
+
+
 @pytest.mark.parametrize(
     ("options", "lock", "uses_uv"),
     [
