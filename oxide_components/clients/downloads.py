@@ -15,7 +15,7 @@ def _tls_context() -> ssl.SSLContext:
     return ssl.create_default_context()
 
 
-class SystemTrustAdapter(HTTPAdapter):
+class _SystemTrustAdapter(HTTPAdapter):
     """
     Trusts the system's CAs in addition to the bundle of requests.
 
@@ -51,15 +51,22 @@ def _with_login_of_url(request: requests.PreparedRequest) -> requests.PreparedRe
     return request
 
 
+def internet_session() -> requests.Session:
+    session = _SessionWithoutNetrc()
+    session.mount("https://", _SystemTrustAdapter())
+    return session
+
+
 def download(url: str, *, max_bytes: int, timeout: float) -> bytes:
     """Return the first `max_bytes` of a file, or raise OSError with a short reason."""
     try:
-        with _SessionWithoutNetrc() as session:
-            session.mount("https://", SystemTrustAdapter())
-            with session.get(url, timeout=timeout, stream=True) as response:
-                if not response.ok:
-                    raise OSError(f"HTTP status {response.status_code}")
-                return bytes(response.raw.read(max_bytes, decode_content=True))
+        with (
+            internet_session() as session,
+            session.get(url, timeout=timeout, stream=True) as response,
+        ):
+            if not response.ok:
+                raise OSError(f"HTTP status {response.status_code}")
+            return bytes(response.raw.read(max_bytes, decode_content=True))
     except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
         raise OSError(str(_first_cause(error))) from None
 

@@ -8,16 +8,18 @@ from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
 from requests import RequestException, Response
 
-from oxide_components.clients.downloads import SystemTrustAdapter, is_untrusted
+from oxide_components.clients.downloads import internet_session, is_untrusted
 from oxide_components.common.private_names import require
 
 from .clock import set_clock
-from .responses import MISSING_FIELD, add_servers_of_volumes, require_fields
+from .responses import MISSING_FIELD, add_servers_of_volumes, payload_of, require_fields
 
 _T_co = TypeVar("_T_co", covariant=True)
 
 ERRORS: Final = (APIException, ActionException, RequestException)
 """The exceptions that a Hetzner request, or waiting for its action, can raise."""
+
+_ENDPOINT: Final = "https://api.hetzner.cloud/v1"
 
 _PERMANENT_CODES: Final = """
     unauthorized forbidden token_readonly not_found method_not_allowed invalid_input json_error
@@ -129,21 +131,15 @@ def hetzner_client(
             raise APIException("timeout", "interrupted while waiting for an action", None)
         return 1.0
 
-    address: dict[str, Any] = {"api_endpoint": endpoint} if endpoint else {}
+    endpoint = endpoint or _ENDPOINT
     client = Client(
         token=token,
+        api_endpoint=endpoint,
         poll_interval=pause_between_polls,
         poll_max_retries=ACTION_TIMEOUT,
-        **address,
     )
-    # hcloud has no public way to set the retry policy or the CAs, or to wrap all requests.
-    require("hcloud", client, "_client")
-    base = client._client
-    require("hcloud", base, "_retry_max_retries", "_session", "request")
-    base._session.mount("https://", SystemTrustAdapter())
-    # Disable the client's own retries, which would ignore the deadline.
-    base._retry_max_retries = 0
-    ask = base.request
+    session = internet_session()
+    session.headers.update({"Authorization": f"Bearer {token}", "User-Agent": "oxide"})
     common_end = time.monotonic() + timeout
 
     def request(method: str, url: str, **options: Any) -> Any:
@@ -157,38 +153,25 @@ def hetzner_client(
         while True:
             left = max(end - time.monotonic(), 0.1)
             try:
-                return _request_once(
-                    client, ask, method, url, **{"timeout": min(left, 30.0), **options}
-                )
+                limited = {"timeout": min(left, 30.0), **options}
+                return _answer(session.request(method, f"{endpoint}{url}", **limited), client)
             except (APIException, RequestException) as error:
                 if is_permanent(error) or given_up() or time.monotonic() + pause >= end:
                     raise
             time.sleep(pause)
             pause = min(2 * pause, _LONGEST_PAUSE)
 
-    base.request = request  # type: ignore[method-assign]
+    # hcloud has no public way to set the retry policy or the CAs, or to wrap all requests.
+    require("hcloud", client, "_client")
+    require("hcloud", client._client, "request")
+    client._client.request = request  # type: ignore[method-assign]
     return client
 
 
-def _request_once(
-    client: Client, send: Callable[..., Any], method: str, url: str, **options: Any
-) -> Any:
-    status = 0
-
-    def note_response(response: Response, **_: Any) -> None:
-        nonlocal status
-        status = response.status_code
-        set_clock(response.headers.get("Date", ""))
-
-    hooks = {"response": note_response}
-    try:
-        # Without `auth`, requests would replace the token with a login from ~/.netrc.
-        answer = send(method, url, hooks=hooks, auth=lambda request: request, **options)
-    except APIException as error:
-        # hcloud drops the status of a response that has an error code.
-        error.http_status = status  # type: ignore[attr-defined]
-        raise
-    if method == "GET":
+def _answer(response: Response, client: Client) -> Any:
+    set_clock(response.headers.get("Date", ""))
+    answer = payload_of(response)
+    if response.request.method == "GET":
         require_fields(answer)
         add_servers_of_volumes(answer, client)
     return answer

@@ -1,5 +1,5 @@
 """
-Checks Hetzner's responses for the fields that decide whether an object may be deleted.
+Reads Hetzner's responses, and checks the fields that decide whether an object may be deleted.
 
 The hcloud library reads a missing field as None, which looks like "not in use" or "not protected".
 """
@@ -8,6 +8,9 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from hcloud import APIException, Client
+from requests import Response
+
+from oxide_components.common.formats.paths import value_at
 
 MISSING_FIELD: Final = "missing_field"
 """Oxide's own error code for a response that lacks one of these fields."""
@@ -21,6 +24,29 @@ _REQUIRED: Final = {
     "server": ("protection", "private_net"),
     "volume": ("protection",),
 }
+
+
+class ResponseError(APIException):
+    """An error of Hetzner's API with its HTTP status, which hcloud's own error lacks."""
+
+    def __init__(self, response: Response, payload: Any = None) -> None:
+        super().__init__(
+            value_at(payload, "error.code") or response.status_code,
+            value_at(payload, "error.message") or response.reason,
+            value_at(payload, "error.details"),
+            correlation_id=response.headers.get("X-Correlation-Id"),
+        )
+        self.http_status = response.status_code
+
+
+def payload_of(response: Response) -> dict[str, Any]:
+    try:
+        payload: dict[str, Any] = response.json() if response.content else {}
+    except ValueError:
+        raise ResponseError(response) from None
+    if not response.ok:
+        raise ResponseError(response, payload)
+    return payload
 
 
 def require_fields(response: dict[str, Any]) -> None:

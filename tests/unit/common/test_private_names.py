@@ -18,19 +18,16 @@ from oxide_components.errors import OxideError
 from tests.support.recording import record
 
 
-@pytest.mark.parametrize("name", ["_client", "_retry_max_retries", "_session"])
-def test_a_missing_private_attribute_of_hcloud_is_reported(
-    monkeypatch: pytest.MonkeyPatch, name: str
-) -> None:
+def test_a_missing_private_attribute_of_hcloud_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     original = hcloud.Client.__init__
 
     def changed(self: Any, *arguments: Any, **options: Any) -> None:
         original(self, *arguments, **options)
-        delattr(self if name == "_client" else self._client, name)
+        del self._client
 
     monkeypatch.setattr(hcloud.Client, "__init__", changed)
 
-    with pytest.raises(OxideError, match=rf"^hcloud 2\S+ has .* {name}, .*requirements\.txt"):
+    with pytest.raises(OxideError, match=r"^hcloud 2\S+ has .* _client, .*requirements\.txt"):
         hetzner_client("token", "http://127.0.0.1:1/v1", timeout=1)
 
 
