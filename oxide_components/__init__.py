@@ -15,9 +15,9 @@ Or build the same cluster from separate components:
         "cp",
         {
             "network": oxide.Network("network", {"pod_cidr": "10.0.128.0/17"}),
-            "firewall": oxide.Firewall("firewall", {}),
-            "image": oxide.Image("image", {}),
-            "secrets": oxide.TalosSecrets("secrets", {}),
+            "firewall": oxide.Firewall("firewall"),
+            "image": oxide.Image("image"),
+            "secrets": oxide.TalosSecrets("secrets"),
             "cluster_name": "prod",
         },
     )
@@ -32,18 +32,11 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from oxide_components.components.arguments.control_plane_args import ControlPlaneArgs
-    from oxide_components.components.arguments.firewall_args import FirewallArgs
     from oxide_components.components.arguments.spec_types import (
         FirewallSpec,
         ImageSpec,
         NetworkSpec,
         TalosSecretsSpec,
-    )
-    from oxide_components.components.arguments.standalone_args import (
-        CiliumReleaseArgs,
-        NetworkArgs,
-        TalosSecretsArgs,
     )
     from oxide_components.components.arguments.typed_arguments import (
         AddonsDict,
@@ -68,13 +61,7 @@ if TYPE_CHECKING:
         WaitConditionDict,
         WorkerPoolDict,
     )
-    from oxide_components.components.machine_config.cluster_args import ClusterArgs
 
-    from .components.api_load_balancer import (
-        ApiLoadBalancer,
-        ApiLoadBalancerArgs,
-        LoadBalancerAccess,
-    )
     from .components.cilium_release import CiliumRelease, CiliumReleaseSpec
     from .components.cluster import Cluster
     from .components.control_plane import ControlPlane, ControlPlaneSpec
@@ -83,87 +70,63 @@ if TYPE_CHECKING:
     from .components.network import Network
     from .components.servers.join import JoinArgs
     from .components.talos_secrets import TalosSecrets
-    from .components.worker_pool import TaintArgs, WorkerPool, WorkerPoolArgs, WorkerPoolSpec
+    from .components.worker_pool import WorkerPool, WorkerPoolSpec
     from .errors import ConfigError, OxideError
     from .programs.program import load_config
-    from .provider.identity.cluster_identity import ClusterIdentity, ClusterIdentityArgs
-    from .provider.nodes.node_info import NodeInfo, RosterNode
-    from .settings.cilium_values import cilium_values
+    from .provider.nodes.node_info import NodeInfo
     from .settings.cluster_config import ClusterConfig
-    from .settings.schema.charts import CiliumModes
-    from .settings.schema.settings import ExtraRule
 
 __all__ = [
     "AddonsDict",
     "ApiDict",
-    "ApiLoadBalancer",
-    "ApiLoadBalancerArgs",
     "AutoscaleDict",
     "BackupDict",
     "CiliumDict",
-    "CiliumModes",
     "CiliumRelease",
-    "CiliumReleaseArgs",
     "CiliumReleaseSpec",
     "CloudControllerDict",
     "Cluster",
-    "ClusterArgs",
     "ClusterConfig",
     "ClusterDict",
-    "ClusterIdentity",
-    "ClusterIdentityArgs",
     "ConfigError",
     "ControlPlane",
-    "ControlPlaneArgs",
     "ControlPlaneSpec",
     "CredentialDict",
     "CsiDict",
-    "ExtraRule",
     "ExtraRuleDict",
     "Firewall",
-    "FirewallArgs",
     "FirewallDict",
     "FirewallSpec",
     "Image",
     "ImageSpec",
     "JoinArgs",
-    "LoadBalancerAccess",
     "MetadataAccessDict",
     "MetricsServerDict",
     "Network",
-    "NetworkArgs",
     "NetworkDict",
     "NetworkSpec",
     "NodeInfo",
     "OxideError",
     "PatchDict",
     "RolloutDict",
-    "RosterNode",
     "SnapshotBucketDict",
-    "TaintArgs",
     "TaintDict",
     "TalosDict",
     "TalosSecrets",
-    "TalosSecretsArgs",
     "TalosSecretsSpec",
     "WaitConditionDict",
     "WorkerPool",
-    "WorkerPoolArgs",
     "WorkerPoolDict",
     "WorkerPoolSpec",
-    "cilium_values",
     "load_config",
 ]
 
 _MODULES = (
     "errors",
     "components.arguments.typed_arguments",
-    "provider.identity.cluster_identity",
-    "components.api_load_balancer",
     "components.cilium_release",
     "components.cluster",
     "components.control_plane",
-    "components.arguments.control_plane_args",
     "components.firewall",
     "components.image",
     "components.network",
@@ -171,15 +134,32 @@ _MODULES = (
     "components.talos_secrets",
     "components.worker_pool",
     "programs.program",
-    "components.machine_config.cluster_args",
     "components.servers.join",
     "provider.nodes.node_info",
-    "settings.cilium_values",
     "settings.cluster_config",
-    "settings.schema.charts",
-    "settings.schema.settings",
 )
 """The modules in which `__getattr__` searches for the names in `__all__`."""
+
+_REMOVED = (
+    "ApiLoadBalancer",
+    "ApiLoadBalancerArgs",
+    "CiliumModes",
+    "CiliumReleaseArgs",
+    "ClusterArgs",
+    "ClusterIdentity",
+    "ClusterIdentityArgs",
+    "ControlPlaneArgs",
+    "ExtraRule",
+    "FirewallArgs",
+    "LoadBalancerAccess",
+    "NetworkArgs",
+    "RosterNode",
+    "TaintArgs",
+    "TalosSecretsArgs",
+    "WorkerPoolArgs",
+    "cilium_values",
+)
+"""Names of Oxide 0.14. A program that uses one stops, and is told what to do."""
 
 # Hide `__getattr__` from type checkers. Otherwise they would accept any name, even a misspelled
 # one, as an attribute of this package.
@@ -197,6 +177,11 @@ if not TYPE_CHECKING:
             for module in _MODULES:
                 if hasattr(imported := import_module(f".{module}", __name__), name):
                     return getattr(imported, name)
+        if name in _REMOVED:
+            # `from ... import` would discard the message of an AttributeError.
+            from .components.arguments.given import removed_name_error
+
+            raise removed_name_error(name)
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:

@@ -15,6 +15,11 @@ How the settings are given: in the stack's config, in another language, or in Py
 of a `Cluster`, of composed components, or of a `WorkerPool` with `join`.
 """
 
+MIGRATION: Final = (
+    "If the stack has the standalone components of Oxide 0.14 or older, first follow their "
+    "migration steps in CHANGELOG.md"
+)
+
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
 _OWN_NAMES = re.compile(r"^.*?(?= |(?:^|\.)(?:labels|annotations|values)\b|(?<=hetznerLabels)|$)")
 """

@@ -35,7 +35,7 @@ _HEAD = """\
 # Component reference
 
 Call each [component](components.md) as `Component(name, args, opts)`. Use its `...Spec` type for `args`,
-or `ClusterDict` for `Cluster`, rather than the older `...Args` types. `None` selects a default.
+or `ClusterDict` for `Cluster`. You can omit `args` if none of them is required. `None` selects a default.
 Only arguments of type `Input[...]` accept
 [an Output](components.md#pass-outputs-as-arguments). Most arguments link to their setting, which
 has the details and the effect of a later change."""
@@ -45,13 +45,7 @@ _SETTINGS = (
     "These arguments accept an Output: {inputs}."
 )
 
-_NOT_SHOWN = re.compile(
-    r"\w+Args|ApiLoadBalancer|ClusterIdentity|LoadBalancerAccess|RosterNode|CiliumModes|ExtraRule|cilium_values"
-)
-"""The exported names that only the standalone form of the components needs."""
-
 _INTERNAL = {
-    "ways_in",
     "endpoints",
     "roster",
     "gate",
@@ -60,7 +54,7 @@ _INTERNAL = {
     "last",
     "order_error",
 }
-"""The outputs that only the standalone form needs."""
+"""The attributes that only Oxide's own code needs."""
 
 _INTERNAL_FIELDS = {"resource_name", "names", "lacks", "fallback_types", "image_id"}
 """The fields of `NodeInfo` that only Oxide's own resources need."""
@@ -72,7 +66,8 @@ _DEFAULT = re.compile(r"\s*\bDefault: (.*?)\.(?=\s|$)")
 EXPORTED: dict[str, Any] = {
     name: getattr(oxide_components, name)
     for name in sorted(oxide_components.__all__)
-    if not _NOT_SHOWN.fullmatch(name)
+    # Programs pass `join` on without looking into it.
+    if name != "JoinArgs"
 }
 
 

@@ -11,7 +11,6 @@ import pulumi
 import pulumiverse_talos as talos
 
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, server_url
-from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.component import (
     apply_all,
@@ -30,8 +29,9 @@ from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.rotation.keyring import rotated_kubeconfig, without_rotation
 
-from .api_load_balancer import LoadBalancerAccess
-from .arguments.control_plane_args import ControlPlaneArgs
+from .addons.wiring import guarded_addons
+from .api_load_balancer import ApiLoadBalancer
+from .servers.control_planes import PlannedControlPlanes
 
 
 class ApiAccess:
@@ -44,7 +44,7 @@ class ApiAccess:
 
     def __init__(
         self,
-        args: ControlPlaneArgs,
+        plan: PlannedControlPlanes,
         nodes: Mapping[str, NodeInfo],
         bootstrap: Bootstrap,
         *,
@@ -57,11 +57,9 @@ class ApiAccess:
         `nodes` maps the names of the control planes to their details. `node_names` lists all nodes,
         including the workers.
         """
-        self._cluster_name = args["cluster"]["name"]
-        issued = _admin_kubeconfig(args, nodes, bootstrap, scope)
-        self._raw = apply_all(
-            rotated_kubeconfig, issued.kubeconfig_raw, args["client_configuration"]
-        )
+        self._cluster_name = plan.config.cluster_name
+        issued = _admin_kubeconfig(plan, nodes, bootstrap, scope)
+        self._raw = apply_all(rotated_kubeconfig, issued.kubeconfig_raw, plan.client_configuration)
         direct = {name: _address(node) for name, node in nodes.items()}
         by_address = self._kubeconfig(direct)
         self.gate = ApiGate(
@@ -71,9 +69,9 @@ class ApiAccess:
                 kubeconfig=cast_input(by_address),
                 # After an etcd restore, `ApiGate` deletes the Node objects that are not in this
                 # list. Other clusters do not need the list.
-                nodes=node_names if args.get("restore_from") else [],
-                restore_from=args.get("restore_from"),
-                addons=args.get("addons", ()),
+                nodes=node_names if plan.etcd_snapshot else [],
+                restore_from=cast_input(plan.etcd_snapshot),
+                addons=guarded_addons(plan.config),
                 control_plane=first,
                 talosconfig=cast_input(talosconfig),
                 can_fail_over=len(nodes) > 1,
@@ -85,7 +83,7 @@ class ApiAccess:
             serving = self.gate.serving.apply(lambda url: urlsplit(url or "").hostname or "")
             by_address = self._kubeconfig(direct, serving)
             self.has_checked_address = serving.apply(bool)
-        hosts, default_host = _hosts_for_users(args, direct)
+        hosts, default_host = _hosts_for_users(plan, direct)
         self.provider_kubeconfig = self._after_gate(by_address)
         self.kubeconfig = self._after_gate(self._kubeconfig(hosts, default_host))
         self.endpoint = default_host.apply(server_url)
@@ -138,7 +136,7 @@ def _address(node: NodeInfo) -> pulumi.Output[str]:
 
 
 def _admin_kubeconfig(
-    args: ControlPlaneArgs, nodes: Mapping[str, NodeInfo], bootstrap: Bootstrap, scope: Scope
+    plan: PlannedControlPlanes, nodes: Mapping[str, NodeInfo], bootstrap: Bootstrap, scope: Scope
 ) -> talos.cluster.Kubeconfig:
     """
     Declare the resource that fetches an admin kubeconfig from the Talos API.
@@ -153,7 +151,7 @@ def _admin_kubeconfig(
     def of_contact(key: Literal["private_address", "address"]) -> pulumi.Output[str]:
         return without_dependencies(apply_all(lambda name: nodes.get(name, first)[key], contact))
 
-    credentials: pulumi.Input[Any] = computed(without_rotation, args["client_configuration"])
+    credentials: pulumi.Input[Any] = computed(without_rotation, plan.client_configuration)
     raw = talos.cluster.Kubeconfig(
         scope.name("kubeconfig"),
         client_configuration=credentials,
@@ -166,7 +164,7 @@ def _admin_kubeconfig(
 
 
 def _hosts_for_users(
-    args: ControlPlaneArgs, direct: Mapping[str, pulumi.Output[str]]
+    plan: PlannedControlPlanes, direct: Mapping[str, pulumi.Output[str]]
 ) -> tuple[Mapping[str, pulumi.Output[str]], pulumi.Output[str]]:
     """
     Return the API addresses for the kubeconfig that users get: the addresses by name, and the
@@ -174,21 +172,19 @@ def _hosts_for_users(
 
     `direct` has the addresses of the control planes. The load balancer is added, if there is one.
     """
-    cluster = args["cluster"]
     hosts = direct
     default = next(iter(direct.values()))
-    if balancer := args.get("load_balancer"):
-        private = balancer["private_address"]
-        name = naming.api_load_balancer_name(cluster["name"])
+    if balancer := plan.balancer:
+        private = balancer.private_address
+        name = balancer.load_balancer_name
         hosts = {name: _public_address(balancer, otherwise=private), **direct}
         # A private load balancer is the default only if the control planes are private too.
-        default = _public_address(balancer, default if args.get("public", True) else private)
-    hostname = none_if_skipped(cluster.get("api_hostname"))
+        is_public = plan.config.network.public_control_planes
+        default = _public_address(balancer, default if is_public else private)
+    hostname = none_if_skipped(plan.shared.get("api_hostname"))
     return hosts, apply_all(lambda name: name or default, hostname)
 
 
-def _public_address(
-    balancer: LoadBalancerAccess, otherwise: pulumi.Input[str]
-) -> pulumi.Output[str]:
-    addresses = without_dependencies(balancer["public_addresses"])
+def _public_address(balancer: ApiLoadBalancer, otherwise: pulumi.Input[str]) -> pulumi.Output[str]:
+    addresses = without_dependencies(balancer.public_addresses)
     return apply_all(lambda public, other: public[0] if public else other, addresses, otherwise)

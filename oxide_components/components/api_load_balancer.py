@@ -1,53 +1,15 @@
 """The `ApiLoadBalancer` component, which serves the Kubernetes API to external clients."""
 
-from collections.abc import Sequence
-from typing import NotRequired, TypedDict
-
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
-from oxide_components.engine.argument_keys import key_problems
-from oxide_components.engine.component import (
-    child_options,
-    unknown_if_skipped,
-    with_run_error,
-    without_skipped,
-)
-from oxide_components.engine.options import warn_of_ignored_options
-from oxide_components.engine.stack_traces import without_stack_traces
-from oxide_components.errors import refuse
+from oxide_components.engine.component import child_options, unknown_if_skipped, without_skipped
+from oxide_components.settings.checks.exposure import PUBLIC
+from oxide_components.settings.cluster_config import ClusterConfig
 
 from .guards.moved import refuse_if_moved
-
-
-class ApiLoadBalancerArgs(TypedDict):
-    """The arguments of `ApiLoadBalancer`."""
-
-    cluster_name: str
-    """Name of the cluster; prefix of the load balancer's name."""
-    location: pulumi.Input[str]
-    """Hetzner location, in the network's zone."""
-    subnet_id: pulumi.Input[str]
-    """ID of the control planes' subnet."""
-    private_address: str
-    """Static IP address of the load balancer in the control planes' subnet."""
-    public: bool
-    """Whether to enable the public interface, which Hetzner firewalls cannot protect."""
-    type: NotRequired[str]
-    """Hetzner load balancer type. Default: lb11, the smallest, with room for 25 targets."""
-
-
-class LoadBalancerAccess(TypedDict):
-    """The ID and IP addresses of the API load balancer, as input for `ControlPlane`."""
-
-    load_balancer_id: pulumi.Input[int]
-    """ID of the load balancer."""
-    private_address: str
-    """IP address of the load balancer in the cluster's network."""
-    public_addresses: pulumi.Input[Sequence[str]]
-    """Public IP addresses of the load balancer, IPv4 first. Empty if it is private."""
 
 
 class ApiLoadBalancer(pulumi.ComponentResource):
@@ -67,22 +29,24 @@ class ApiLoadBalancer(pulumi.ComponentResource):
     public_addresses: pulumi.Output[list[str]]
     """Public IP addresses of the load balancer, IPv4 first. Empty if it is private."""
 
-    @without_stack_traces
     def __init__(
-        self, name: str, args: ApiLoadBalancerArgs, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        config: ClusterConfig,
+        subnet_id: pulumi.Input[str],
+        opts: pulumi.ResourceOptions,
     ) -> None:
-        with_run_error(refuse)(f"ApiLoadBalancer {name}", key_problems(args, ApiLoadBalancerArgs))
         super().__init__(naming.TYPE_API_LOAD_BALANCER, name, {}, opts)
-        warn_of_ignored_options(self, opts)
-        self.load_balancer_name = naming.api_load_balancer_name(args["cluster_name"])
-        self.private_address = args["private_address"]
+        self.load_balancer_name = naming.api_load_balancer_name(config.cluster_name)
+        self.private_address = str(config.address_plan.load_balancer_address)
+        is_public = config.api.load_balancer == PUBLIC
         balancer = hcloud.LoadBalancer(
             name,
             name=self.load_balancer_name,
-            load_balancer_type=args.get("type", "lb11"),
-            location=args["location"],
+            load_balancer_type=config.api.load_balancer_type,
+            location=config.location,
             algorithm=hcloud.LoadBalancerAlgorithmArgs(type="least_connections"),
-            labels=naming.labels(args["cluster_name"], role=naming.ROLE_CONTROL_PLANE),
+            labels=naming.labels(config.cluster_name, role=naming.ROLE_CONTROL_PLANE),
             # Ignore a new location. It would replace the load balancer, and Pulumi cannot create
             # the replacement while the old load balancer has the same name.
             opts=child_options(self, opts, ignore_changes=["location", "delete_protection"]),
@@ -91,9 +55,9 @@ class ApiLoadBalancer(pulumi.ComponentResource):
         attached = hcloud.LoadBalancerNetwork(
             f"{name}-network",
             load_balancer_id=balancer.id.apply(int),
-            subnet_id=args["subnet_id"],
-            ip=args["private_address"],
-            enable_public_interface=args["public"],
+            subnet_id=subnet_id,
+            ip=self.private_address,
+            enable_public_interface=is_public,
             opts=child_options(self, opts),
         )
         service = hcloud.LoadBalancerService(
@@ -124,17 +88,8 @@ class ApiLoadBalancer(pulumi.ComponentResource):
         # Take the ID from the service, which is created last. A target that uses the ID then waits
         # for the whole load balancer through a single dependency.
         self.load_balancer_id = service.load_balancer_id.apply(int)
-        addresses = [balancer.ipv4, balancer.ipv6] if args["public"] else []
+        addresses = [balancer.ipv4, balancer.ipv6] if is_public else []
         self.public_addresses = pulumi.Output.from_input(without_skipped(addresses))
         self.register_outputs(
             {"load_balancer_id": self.load_balancer_id, "public_addresses": self.public_addresses}
-        )
-
-    @property
-    def access(self) -> LoadBalancerAccess:
-        """The load balancer's ID and IP addresses, as input for `ControlPlane`."""
-        return LoadBalancerAccess(
-            load_balancer_id=self.load_balancer_id,
-            private_address=self.private_address,
-            public_addresses=self.public_addresses,
         )

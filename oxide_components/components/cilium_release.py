@@ -17,10 +17,11 @@ import pulumi_kubernetes.meta.v1.outputs
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of
-from oxide_components.engine.component import child_options, computed
+from oxide_components.engine.component import child_options, computed, with_run_error
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.stack_traces import without_stack_traces
+from oxide_components.errors import MIGRATION, Problem, refuse
 from oxide_components.provider.addons.definitions import once_defined
 from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
 from oxide_components.provider.addons.metadata_policy import metadata_rules
@@ -29,12 +30,11 @@ from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET
 from oxide_components.settings.outputs import input_of
 from oxide_components.settings.safe_defaults import with_encryption
 
-from .addons.helm_release import RELEASE_TIMEOUT, helm_release
+from .addons.helm_release import helm_release
 from .addons.lost_changes import restore_count
 from .addons.objects import named, options_after
-from .addons.wiring import Addons
+from .arguments.given import given_arguments
 from .arguments.spec_types import CiliumReleaseSettings
-from .arguments.standalone_args import CiliumReleaseArgs
 from .assembly.composition import compose
 from .assembly.context import Assembly
 from .assembly.steps import declare_cluster
@@ -42,7 +42,6 @@ from .base.provider_modules import load_provider_modules
 from .control_plane import ControlPlane
 from .guards.moved import unless_moved
 from .guards.update_warnings import with_update_warnings
-from .standalone.forms import is_composed, validated
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 
@@ -75,14 +74,13 @@ class CiliumRelease(pulumi.ComponentResource):
     ) -> None:
         load_provider_modules()
         title = f"CiliumRelease {name}"
-        has_spec = is_composed(title, args, CiliumReleaseSpec, CiliumReleaseArgs)
-        if has_spec and "control_plane" in args:
-            # This component comes last in a composed program, so the whole cluster is known now.
-            declare_cluster(compose(name, args), partial(self._install, name, opts))
-        else:
-            standalone = validated(title, args, CiliumReleaseArgs)
-            super().__init__(naming.TYPE_CILIUM_RELEASE, name, {}, opts)
-            self._declare(name, standalone, opts)
+        spec = given_arguments(title, args)
+        if "control_plane" not in spec:
+            fix = f"pass the cluster's ControlPlane. {MIGRATION}"
+            problem = Problem("control_plane", "the argument", "is missing", fix)
+            with_run_error(refuse)(title, [problem])
+        # This component comes last in a composed program, so the whole cluster is known now.
+        declare_cluster(compose(name, spec), partial(self._install, name, opts))
 
     @classmethod
     def of_cluster(cls, name: str, opts: pulumi.ResourceOptions, cluster: Assembly) -> Self:
@@ -98,50 +96,41 @@ class CiliumRelease(pulumi.ComponentResource):
         # after the cluster and has `retain_on_delete`.
         prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
         retain = cluster.is_composed or None
-        self._declare(prefix, _arguments(cluster), opts, cluster.addons, retain=retain)
+        self._declare(prefix, cluster, opts, retain)
         return self
 
     def _declare(
-        self,
-        prefix: str,
-        args: CiliumReleaseArgs,
-        opts: pulumi.ResourceOptions | None,
-        addons: Addons | None = None,
-        *,
-        retain: bool | None = None,
+        self, prefix: str, cluster: Assembly, opts: pulumi.ResourceOptions, retain: bool | None
     ) -> None:
         warn_of_ignored_options(self, opts)
+        config = cluster.config
+        values = _values(cluster)
         release = helm_release(
             prefix,
             name="cilium",
-            version=args["version"],
-            chart=args.get("chart", "cilium"),
-            repository=args.get("repository"),
-            values=args["values"],
-            kubeconfig=args.get("kubeconfig"),
+            version=cluster.identity.cilium_version,
+            chart=config.stored("cilium", config.cilium.chart),
+            repository=config.cilium.address and config.stored("cilium", config.cilium.address),
+            values=values,
+            kubeconfig=cluster.control_plane.current_kubeconfig,
             opts=child_options(self, opts, retain_on_delete=retain),
-            timeout=args.get("timeout", RELEASE_TIMEOUT),
+            timeout=config.cilium.timeout,
             # 10 is Helm's own default. The Pulumi provider would keep all revisions.
             max_history=10,
-            skip_await=addons is not None,
             shared_secrets=HUBBLE_SECRETS,
-            take_ownership=args.get("take_ownership", False),
+            take_ownership=bool(config.backup.restore_from),
         )
-        rollout = addons.await_cilium(release) if addons else release
+        rollout = cluster.addons.await_cilium(release)
         # Through the policies, whatever depends on this component also waits for Cilium's pods.
         policy_options = child_options(self, opts, depends_on=[rollout])
-        self._declare_metadata_policies(prefix, args, policy_options, retain)
+        self._declare_metadata_policies(prefix, cluster, policy_options, retain)
         helm_status = rollout.urn.apply(lambda _: release.status)
         self.status = helm_status.apply(lambda status: status.status if status else "unknown")
-        self.values = pulumi.Output.from_input(args["values"])
+        self.values = pulumi.Output.from_input(values)
         self.register_outputs({"status": self.status, "values": self.values})
 
     def _declare_metadata_policies(
-        self,
-        prefix: str,
-        args: CiliumReleaseArgs,
-        opts: pulumi.ResourceOptions,
-        retain: bool | None,
+        self, prefix: str, cluster: Assembly, opts: pulumi.ResourceOptions, retain: bool | None
     ) -> None:
         """
         Declare the network policies that block pods from Hetzner's metadata service.
@@ -149,16 +138,18 @@ class CiliumRelease(pulumi.ComponentResource):
         The service exposes a server's user_data, which contains the machine config with all its
         keys.
         """
-        kubeconfig = args.get("kubeconfig")
-        timeout = args.get("timeout", RELEASE_TIMEOUT)
-        for number, rule in enumerate(metadata_rules(args.get("metadata_access", ())), start=1):
+        kubeconfig = cluster.control_plane.current_kubeconfig
+        timeout = cluster.config.cilium.timeout
+        exceptions = [
+            {"namespace": access.namespace, "labels": dict(access.labels)}
+            for access in cluster.config.firewall.metadata_access
+        ]
+        for number, rule in enumerate(metadata_rules(exceptions), start=1):
             suffix = "" if number == 1 else f"-{number}"
             policy = f"{prefix}-metadata-policy{suffix}"
-            hooks = None
-            if kubeconfig:
-                # Cilium's operator creates the policy's CRD after it has won the leader election.
-                # Its pod is Ready before that, so this hook waits.
-                hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
+            # Cilium's operator creates the policy's CRD after it has won the leader election. Its
+            # pod is Ready before that, so this hook waits.
+            hooks = once_defined(policy, _POLICIES, "Cilium's operator", kubeconfig, timeout)
             # Retain only the first policy. The additional ones must be deleted when
             # `metadata_access` no longer needs them.
             extra = pulumi.ResourceOptions(hooks=hooks, retain_on_delete=None if suffix else retain)
@@ -222,10 +213,9 @@ def _ipsec_secret(cluster: Assembly) -> pulumi.Resource:
     return secret
 
 
-def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
+def _values(cluster: Assembly) -> pulumi.Input[Mapping[str, Any]]:
     config = cluster.config
-    version = cluster.identity.cilium_version
-    values: Any = computed(
+    values: pulumi.Input[Mapping[str, Any]] = computed(
         lambda chart_version, safe_defaults, user_values: cilium_values(
             control_plane_count=config.control_planes,
             worker_count=config.untainted_workers,
@@ -235,22 +225,8 @@ def _arguments(cluster: Assembly) -> CiliumReleaseArgs:
             user_values=user_values,
             version=chart_version,
         ),
-        version,
+        cluster.identity.cilium_version,
         cluster.safe_defaults,
         input_of(config.cilium, lambda chart: chart.values),
     )
-    if "cilium" in config.secret_keys:
-        values = pulumi.Output.secret(values)
-    return CiliumReleaseArgs(
-        version=version,
-        values=values,
-        chart=config.stored("cilium", config.cilium.chart),
-        repository=config.cilium.address and config.stored("cilium", config.cilium.address),
-        timeout=config.cilium.timeout,
-        kubeconfig=cluster.control_plane.current_kubeconfig,
-        take_ownership=bool(config.backup.restore_from),
-        metadata_access=[
-            {"namespace": access.namespace, "labels": dict(access.labels)}
-            for access in config.firewall.metadata_access
-        ],
-    )
+    return pulumi.Output.secret(values) if "cilium" in config.secret_keys else values

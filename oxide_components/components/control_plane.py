@@ -9,16 +9,15 @@ config from `TalosSecrets`, and passes it to a Hetzner server as `user_data` (`s
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Any, NotRequired, Self
+from typing import Any, NotRequired
 
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
-from oxide_components.engine.component import apply_all
 from oxide_components.engine.dependencies import waits_for, without_dependencies
-from oxide_components.engine.properties import cast_input, dump, load
+from oxide_components.engine.properties import cast_input
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.engine.stack_traces import without_stack_traces
@@ -40,7 +39,7 @@ from oxide_components.provider.nodes.running_kubernetes import (
 
 from .api_access import ApiAccess
 from .applications import Applications
-from .arguments.control_plane_args import ControlPlaneArgs
+from .arguments.given import given_arguments
 from .arguments.spec_types import ControlPlaneSettings
 from .arguments.typed_arguments import ApiDict, TalosDict
 from .base.part import Part
@@ -48,15 +47,15 @@ from .firewall import Firewall
 from .guards.provider_guard import GuardedCluster, ProviderGuard
 from .image import Image
 from .machine_config.cluster_args import ClusterArgs
-from .machine_config.documents import NodeFacts, api_certificate_patch
-from .machine_config.given_patches import patch_entries
+from .machine_config.documents import NodeFacts
 from .machine_config.provider_functions import talosconfig
 from .network import Network
+from .servers.control_planes import PlannedControlPlanes, control_plane_patches
+from .servers.image_selection import image_for
 from .servers.join import JoinArgs
 from .servers.nodes import declare_node, machine_configuration
 from .servers.server import ServerPool
-from .standalone.control_plane import declare_standalone
-from .standalone.forms import is_composed
+from .servers.workers import planned_workers
 from .talos_secrets import TalosSecrets
 
 
@@ -131,11 +130,6 @@ class ControlPlane(Part):
     """The targets of the API load balancer. Empty if the cluster has no load balancer."""
     endpoints: list[Endpoint]
     """Name and IP addresses of each control plane. They are known before the servers exist."""
-    ways_in: list[Mapping[str, pulumi.Input[str]]]
-    """
-    The entries of `endpoints` as dictionaries, which is the format of `control_planes` in
-    `JoinArgs`.
-    """
     roster: Roster
     """
     The resource that lists the desired nodes. It drains and resets each node that is removed from
@@ -171,17 +165,15 @@ class ControlPlane(Part):
             after: Resources that are created before the first server, and deleted after the last
                 server.
         """
+        spec = given_arguments(f"ControlPlane {name}", args, standalone_key="cluster")
         self._is_protected = protect
         self._after = list(after)
         self.pools: list[Part] = []
         # The program can declare a Kubernetes provider before the cluster is complete.
         self.provider_guard.watch()
-        if is_composed(f"ControlPlane {name}", args, ControlPlaneSpec, ControlPlaneArgs):
-            is_protected = args.get("deletion_protection") is not False
-            opts = with_own_provider(name, opts, protected=is_protected, form="composed")
-            super().__init__(name, opts, args)
-        else:
-            declare_standalone(self, name, args, opts, self.declare)
+        is_protected = spec.get("deletion_protection") is not False
+        opts = with_own_provider(name, opts, protected=is_protected, form="composed")
+        super().__init__(name, opts, spec)
 
     @property
     def kubernetes_options(self) -> pulumi.ResourceOptions:
@@ -206,40 +198,39 @@ class ControlPlane(Part):
 
     def declare(
         self,
-        args: ControlPlaneArgs,
+        plan: PlannedControlPlanes,
         rollout: ChangeInputs,
         configs: pulumi.Output[Sequence[pulumi.Resource]],
         *,
-        protect: bool = False,
-        after: Sequence[pulumi.Resource] = (),
-        unused_addresses: Mapping[str, str] | None = None,
-        upgrade_held: str = "",
+        after: Sequence[pulumi.Resource],
+        upgrade_held: str,
         pools_so_far: pulumi.Output[list[str] | None] | None = None,
-    ) -> Self:
+    ) -> None:
         """
         Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
 
         Args:
             configs: The `NodeConfig` resources, which `Roster` waits for.
-            unused_addresses: The current location of each primary IP that is not assigned to a
-                server, by node name.
             upgrade_held: The name of the setting that pauses the Kubernetes upgrade, or "" if the
                 upgrade is not paused.
         """
-        planned = _planned_nodes(args)
-        all_nodes = [*planned, *(load(PlannedNode, worker) for worker in args.get("workers", ()))]
-        servers = self._server_pool(args)
-        is_protected = protect or self._is_protected
-        primary_ips = _primary_ips(servers, planned, is_protected, unused_addresses or {})
-        self._declare_endpoints(args, planned, primary_ips)
-        self._declare_running_version(args["cluster"], upgrade_held, [*self._after, *after])
+        config = plan.config
+        workers = [
+            node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
+        ]
+        all_nodes = [*plan.nodes, *workers]
+        servers = self._server_pool(plan)
+        is_protected = config.deletion_protection or self._is_protected
+        primary_ips = _primary_ips(servers, plan.nodes, is_protected, config.unused_addresses)
+        self._declare_endpoints(plan, primary_ips)
+        self._declare_running_version(plan.shared, upgrade_held, [*self._after, *after])
         talosconfig = cast_input(self.talosconfig)
         rollout = replace(rollout, control_planes=self.endpoints, talosconfig=talosconfig)
-        self._declare_roster(args, all_nodes, rollout, configs, pools_so_far)
-        self._declare_servers(args, servers, planned, primary_ips)
-        bootstrap = self._declare_bootstrap(args)
-        self._declare_targets(args, bootstrap)
-        self._declare_access(args, bootstrap, [node.name for node in all_nodes])
+        self._declare_roster(plan, all_nodes, rollout, configs, pools_so_far)
+        self._declare_servers(plan, servers, primary_ips)
+        bootstrap = self._declare_bootstrap(plan)
+        self._declare_targets(plan, bootstrap)
+        self._declare_access(plan, bootstrap, [node.name for node in all_nodes])
         self.rollout = replace(rollout, kubeconfig=cast_input(self.current_kubeconfig))
         self.register_outputs(
             {
@@ -249,7 +240,6 @@ class ControlPlane(Part):
                 "talosconfig": self.talosconfig,
             }
         )
-        return self
 
     @property
     def _scope(self) -> Scope:
@@ -259,28 +249,26 @@ class ControlPlane(Part):
     def _nodes_by_name(self) -> dict[str, NodeInfo]:
         return {cast_input(node["name"]): node for node in self.nodes}
 
-    def _server_pool(self, args: ControlPlaneArgs) -> ServerPool:
-        public = bool(args.get("public", True))
+    def _server_pool(self, plan: PlannedControlPlanes) -> ServerPool:
+        config = plan.config
+        public = config.network.public_control_planes
         return ServerPool(
             parent=self,
-            cluster=args["cluster"],
-            server_type=args["server_type"],
-            fallback_types=args.get("fallback_server_types", ()),
-            image=args["image_id"],
-            subnet_id=args["subnet_id"],
-            firewall_ids=args["firewall_ids"],
+            cluster=plan.shared,
+            server_type=config.control_plane_server_type,
+            fallback_types=config.control_plane_fallback_types,
+            image=image_for(plan.images, config.control_plane_server_type, self),
+            subnet_id=plan.subnet_id,
+            firewall_ids=plan.firewall_ids,
             public=public,
-            ipv6=args.get("ipv6", True),
-            rdns=args.get("rdns") if public else None,
+            ipv6=config.network.ipv6,
+            rdns=config.network.rdns if public else None,
         )
 
     def _declare_endpoints(
-        self,
-        args: ControlPlaneArgs,
-        planned: Sequence[PlannedNode],
-        primary_ips: Sequence[hcloud.PrimaryIp | None],
+        self, plan: PlannedControlPlanes, primary_ips: Sequence[hcloud.PrimaryIp | None]
     ) -> None:
-        addresses = args["cluster"]["control_plane_addresses"]
+        addresses = plan.shared["control_plane_addresses"]
         self.endpoints = [
             Endpoint(
                 name=node.name,
@@ -289,12 +277,11 @@ class ControlPlane(Part):
                     ip.ip_address if ip else pulumi.Output.from_input(address)
                 ),
             )
-            for node, address, ip in zip(planned, addresses, primary_ips, strict=True)
+            for node, address, ip in zip(plan.nodes, addresses, primary_ips, strict=True)
         ]
-        self.ways_in = dump(self.endpoints)
         self.talosconfig = talosconfig(
-            cluster_name=args["cluster"]["name"],
-            client_configuration=args["client_configuration"],
+            cluster_name=plan.config.cluster_name,
+            client_configuration=plan.client_configuration,
             endpoints=[endpoint.public_address for endpoint in self.endpoints],
             parent=self,
         )
@@ -315,13 +302,13 @@ class ControlPlane(Part):
 
     def _declare_roster(
         self,
-        args: ControlPlaneArgs,
+        plan: PlannedControlPlanes,
         nodes: Sequence[PlannedNode],
         rollout: ChangeInputs,
         configs: pulumi.Output[Sequence[pulumi.Resource]],
         pools_so_far: pulumi.Output[list[str] | None] | None,
     ) -> None:
-        pools = args.get("autoscaled_pools", ())
+        pools = [pool.name for pool in plan.config.autoscaled_pools]
         props = RosterProps(
             **vars(rollout),
             nodes=nodes,
@@ -343,23 +330,22 @@ class ControlPlane(Part):
 
     def _declare_servers(
         self,
-        args: ControlPlaneArgs,
+        plan: PlannedControlPlanes,
         servers: ServerPool,
-        planned: Sequence[PlannedNode],
         primary_ips: Sequence[hcloud.PrimaryIp | None],
     ) -> None:
-        cluster: ClusterArgs = {**args["cluster"], "kubernetes_version": self.kubernetes_version}
+        cluster: ClusterArgs = {**plan.shared, "kubernetes_version": self.kubernetes_version}
         after_roster = pulumi.ResourceOptions(depends_on=[self.roster])
-        servers = servers.with_types(planned, after_roster)
-        patches = [*_certificate_patches(args), *patch_entries(args.get("config_patches", ()))]
+        servers = servers.with_types(plan.nodes, after_roster)
+        patches = control_plane_patches(plan)
         self.nodes = []
-        for node, endpoint, primary_ip in zip(planned, self.endpoints, primary_ips, strict=True):
+        for node, endpoint, primary_ip in zip(plan.nodes, self.endpoints, primary_ips, strict=True):
             facts = NodeFacts(name=node.name, pool=node.pool, public=primary_ip is not None)
             config = machine_configuration("controlplane", cluster, facts, patches, self)
             with_address = replace(node, private_address=endpoint.private_address)
             self.nodes.append(declare_node(servers, with_address, config, after_roster, primary_ip))
 
-    def _declare_bootstrap(self, args: ControlPlaneArgs) -> Bootstrap:
+    def _declare_bootstrap(self, plan: PlannedControlPlanes) -> Bootstrap:
         nodes = self._nodes_by_name
         server_ids = {name: cast_input(node["server"].id) for name, node in nodes.items()}
         drifts = pulumi.Output.all(**{name: node["lacks"] for name, node in nodes.items()})
@@ -367,7 +353,7 @@ class ControlPlane(Part):
             lambda drift: [name for name in drift if drift[name].subnet_id]
         )
         props = BootstrapProps(
-            cluster_name=args["cluster"]["name"],
+            cluster_name=plan.config.cluster_name,
             talosconfig=cast_input(self.talosconfig),
             control_planes=[
                 BootstrapNode(**without_dependencies(vars(node)), server_id=server_ids[node.name])
@@ -380,25 +366,25 @@ class ControlPlane(Part):
                 )
                 for node in self.endpoints
             },
-            subnet_id=cast_input(args["subnet_id"]),
+            subnet_id=cast_input(plan.subnet_id),
             outside=cast_input(detached_nodes),
-            restore_from=args.get("restore_from"),
-            moved_from=args.get("moved_from") or None,
+            restore_from=cast_input(plan.etcd_snapshot),
+            moved_from=plan.config.backup.moved_from or None,
         )
         options = self._scope.options(depends_on=[node["server"] for node in self.nodes])
         return Bootstrap(self._scope.name("bootstrap"), props, options)
 
-    def _declare_targets(self, args: ControlPlaneArgs, bootstrap: Bootstrap) -> None:
+    def _declare_targets(self, plan: PlannedControlPlanes, bootstrap: Bootstrap) -> None:
         """
         Declare one load balancer target for each control plane, so that a server can be taken out
         of the load balancer before it restarts.
         """
-        balancer = args.get("load_balancer")
+        balancer = plan.balancer
         self.targets = [
             hcloud.LoadBalancerTarget(
                 self._scope.name(f"{index}-target"),
                 type="server",
-                load_balancer_id=balancer["load_balancer_id"],
+                load_balancer_id=balancer.load_balancer_id,
                 server_id=node["server"].id.apply(int),
                 use_private_ip=True,
                 opts=self._scope.options(depends_on=waits_for([bootstrap])),
@@ -408,10 +394,10 @@ class ControlPlane(Part):
         ]
 
     def _declare_access(
-        self, args: ControlPlaneArgs, bootstrap: Bootstrap, node_names: Sequence[str]
+        self, plan: PlannedControlPlanes, bootstrap: Bootstrap, node_names: Sequence[str]
     ) -> None:
         access = ApiAccess(
-            args,
+            plan,
             self._nodes_by_name,
             bootstrap,
             first=self.endpoints[0],
@@ -421,7 +407,7 @@ class ControlPlane(Part):
         )
         self.gate = access.gate
         self.has_checked_address = access.has_checked_address
-        name = args["cluster"]["name"]
+        name = plan.config.cluster_name
         cluster = GuardedCluster(name=name, kubeconfig=access.kubeconfig, gate=access.gate)
         self.provider_guard.guard(cluster)
         for_program = partial(self.provider_guard.for_program, self, cluster)
@@ -430,21 +416,6 @@ class ControlPlane(Part):
         # Oxide's own resources get the kubeconfig that is never held back.
         self.current_kubeconfig = access.provider_kubeconfig
         self.endpoint = access.endpoint
-
-
-def _planned_nodes(args: ControlPlaneArgs) -> list[PlannedNode]:
-    cluster = args["cluster"]
-    locations = args.get("locations") or [args["location"]]
-    return [
-        PlannedNode(
-            name=naming.server_name(cluster["name"], naming.CONTROL_PLANE_POOL, index),
-            role=naming.ROLE_CONTROL_PLANE,
-            pool=naming.CONTROL_PLANE_POOL,
-            index=index,
-            location=cast_input(naming.in_turn(locations, index)),
-        )
-        for index in range(1, len(cluster["control_plane_addresses"]) + 1)
-    ]
 
 
 def _primary_ips(
@@ -469,15 +440,3 @@ def _primary_ips(
         else None
         for node in planned
     ]
-
-
-def _certificate_patches(args: ControlPlaneArgs) -> list[pulumi.Input[str]]:
-    """
-    Return a machine config patch that adds the load balancer's IP addresses to the API server's
-    certificate. The list is empty without a load balancer.
-    """
-    if not (balancer := args.get("load_balancer")):
-        return []
-    private = balancer["private_address"]
-    public = balancer["public_addresses"]
-    return [apply_all(lambda addresses: api_certificate_patch([private, *addresses]), public)]

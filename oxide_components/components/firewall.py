@@ -1,22 +1,25 @@
 """Declares one Hetzner firewall for the control planes and one for the workers."""
 
 from collections.abc import Sequence
+from functools import partial
 
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
-from oxide_components.common.facts.firewall_rules import Rule
+from oxide_components.common.facts.firewall_rules import Rule, rules_for, with_current
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.stack_traces import without_stack_traces
+from oxide_components.errors import refuse
+from oxide_components.settings.checks.firewall import admin_cidr_problems, too_many
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.settings import ExtraRule, Role
 
-from .arguments.firewall_args import FirewallArgs, finished_rules
+from .arguments.given import given_arguments
 from .arguments.spec_types import FirewallSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
-from .standalone.firewall import register_standalone
-from .standalone.forms import is_composed
 
 
 class Firewall(Part):
@@ -39,51 +42,74 @@ class Firewall(Part):
 
     @without_stack_traces
     def __init__(
-        self, name: str, args: FirewallSpec, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        args: FirewallSpec | None = None,
+        opts: pulumi.ResourceOptions | None = None,
     ) -> None:
-        if is_composed(f"Firewall {name}", args, FirewallSpec, FirewallArgs):
-            super().__init__(name, opts, args)
-        else:
-            self.declare(register_standalone(self, name, args, opts))
+        spec = given_arguments(f"Firewall {name}", args, standalone_key="cluster_name")
+        super().__init__(name, opts, spec)
 
-    def declare(self, args: FirewallArgs, current: pulumi.Input[str] = "") -> None:
+    def declare(
+        self,
+        config: ClusterConfig,
+        admin_cidrs: pulumi.Input[Sequence[str]],
+        current: pulumi.Input[str],
+    ) -> None:
         """
         Declare the two firewalls. For Oxide's internal use.
 
         `current` is the CIDR of the machine that runs Pulumi, or "". It is allowed in addition to
         `admin_cidrs`.
         """
-        self.control_plane_id = self._firewall("controlPlane", args, current)
-        self.worker_id = self._firewall("worker", args, current)
+        extra = input_of(config.firewall, lambda firewall: firewall.rules)
+
+        def firewall(role: Role) -> pulumi.Output[int]:
+            rules_of_role = with_run_error(partial(_rules, role, config))
+            rules = apply_all(rules_of_role, admin_cidrs, extra, current)
+            return self._firewall(role, config.cluster_name, rules)
+
+        self.control_plane_id = firewall("controlPlane")
+        self.worker_id = firewall("worker")
         self.register_outputs(
             {"control_plane_id": self.control_plane_id, "worker_id": self.worker_id}
         )
 
     def _firewall(
-        self, role: Role, args: FirewallArgs, current: pulumi.Input[str]
+        self, role: Role, cluster: str, rules: pulumi.Output[list[hcloud.FirewallRuleArgs]]
     ) -> pulumi.Output[int]:
-        @with_run_error
-        def rules(
-            admin_cidrs: Sequence[str], extra: Sequence[ExtraRule], current_cidr: str
-        ) -> list[hcloud.FirewallRuleArgs]:
-            resolved: FirewallArgs = {**args, "extra_rules": extra}
-            return [
-                _rule_args(rule)
-                for rule in finished_rules(role, resolved, admin_cidrs, current_cidr)
-            ]
-
-        cluster = args["cluster_name"]
-        admins = pulumi.Output.from_input(args["admin_cidrs"])
         label = naming.ROLE_WORKER if role == "worker" else naming.ROLE_CONTROL_PLANE
         firewall: pulumi.CustomResource = hcloud.Firewall(
             f"{self.pulumi_resource_name}-{label}",
             name=f"{cluster}-{label}",
             labels=naming.labels(cluster, role=label),
-            rules=apply_all(rules, admins, args.get("extra_rules", ()), current),
+            rules=rules,
             opts=self.child_options(),
         )
         refuse_if_moved(self, firewall, f"{cluster}-{label}")
         return firewall.id.apply(int)
+
+
+def _rules(
+    role: Role,
+    config: ClusterConfig,
+    admin_cidrs: Sequence[str],
+    extra: Sequence[ExtraRule],
+    current: str,
+) -> list[hcloud.FirewallRuleArgs]:
+    """Return a role's rules. Raises ConfigError for invalid CIDRs, and for too many rules."""
+    # In the preview of a new cluster, the detected CIDRs can be an empty list.
+    if admin_cidrs:
+        allowed = [*admin_cidrs, current] if current else admin_cidrs
+        refuse("Firewall", admin_cidr_problems(allowed, allow_public=config.api.allow_public))
+    # Without workers, the control planes run the workloads.
+    runs_workloads = role == "worker" or not config.worker_count
+    ports = config.firewall.worker_ports if runs_workloads else ()
+    own_extra = [entry.rule for entry in extra if entry.is_for(role)]
+    rules = rules_for(role, admin_cidrs, ports, own_extra)
+    rules = with_current(role, rules, current) if current else rules
+    refuse("Firewall", too_many(role, rules))
+    return [_rule_args(rule) for rule in rules]
 
 
 def _rule_args(rule: Rule) -> hcloud.FirewallRuleArgs:

@@ -3,9 +3,9 @@
 import pulumi
 
 from oxide_components.components.servers.image_selection import Images
-from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.stack_traces import without_stack_traces
 
+from .arguments.given import given_arguments
 from .arguments.spec_types import ImageSpec
 from .base.part import Part
 
@@ -27,10 +27,9 @@ class Image(Part):
 
     @without_stack_traces
     def __init__(
-        self, name: str, args: ImageSpec, opts: pulumi.ResourceOptions | None = None
+        self, name: str, args: ImageSpec | None = None, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        require_mapping(f"Image {name}", args)
-        super().__init__(name, opts, args)
+        super().__init__(name, opts, given_arguments(f"Image {name}", args))
 
     def finish(self, ids: pulumi.Input[Images]) -> None:
         """Set the output once the snapshots have been declared. For Oxide's internal use."""

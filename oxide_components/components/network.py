@@ -1,16 +1,19 @@
 """Declares the private network of a cluster, with a subnet for each role."""
 
+from typing import cast
+
 import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
 from oxide_components.engine.stack_traces import without_stack_traces
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.outputs import input_of
 
+from .arguments.given import given_arguments
 from .arguments.spec_types import NetworkSpec
-from .arguments.standalone_args import NetworkArgs
 from .base.part import Part
 from .guards.moved import refuse_if_moved
-from .standalone.forms import is_composed, validated
 
 
 class Network(Part):
@@ -37,7 +40,7 @@ class Network(Part):
     def __init__(
         self,
         name: str,
-        args: NetworkSpec,
+        args: NetworkSpec | None = None,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
@@ -48,31 +51,27 @@ class Network(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        if is_composed(f"Network {name}", args, NetworkSpec, NetworkArgs):
-            super().__init__(name, opts, args)
-        else:
-            standalone = validated(f"Network {name}", args, NetworkArgs)
-            super().__init__(name, opts)
-            self.declare(standalone)
+        spec = given_arguments(f"Network {name}", args, standalone_key="network_zone")
+        super().__init__(name, opts, spec)
 
-    def declare(self, args: NetworkArgs, *, protect: bool = False) -> None:
+    def declare(self, config: ClusterConfig) -> None:
         """Declare the network and its subnets. For Oxide's internal use."""
         name = self.pulumi_resource_name
         network = None
-        if existing_id := args.get("network_id"):
-            self.network_id = pulumi.Output.from_input(existing_id)
+        if existing_id := input_of(config.network, lambda resolved: resolved.id):
+            self.network_id = pulumi.Output.from_input(cast("pulumi.Input[int]", existing_id))
         else:
-            network = self._network(args, protect=protect or self._is_protected)
+            network = self._network(config)
             self.network_id = network.id.apply(int)
         # Create the route and the subnets one after another. Hetzner allows one change to a network
         # at a time, and the provider waits longer with each retry.
         before: list[pulumi.Resource] = []
-        if nat_gateway := args.get("nat_gateway"):
+        if nat_gateway := config.network.nat_gateway:
             route = hcloud.NetworkRoute(
                 f"{name}-nat",
                 network_id=self.network_id,
                 destination="0.0.0.0/0",
-                gateway=nat_gateway,
+                gateway=str(nat_gateway),
                 # Hetzner deletes the routes and subnets of a network together with it.
                 opts=self.child_options(deleted_with=network),
             )
@@ -84,12 +83,12 @@ class Network(Part):
                 network_id=self.network_id,
                 type="cloud",
                 ip_range=cidr,
-                network_zone=args["network_zone"],
+                network_zone=config.network_zone,
                 opts=self.child_options(depends_on=after, deleted_with=network),
             )
 
-        control = subnet("control", args["control_subnet_cidr"], before)
-        worker = subnet("worker", args["worker_subnet_cidr"], [control])
+        control = subnet("control", str(config.network.control_plane_subnet), before)
+        worker = subnet("worker", str(config.network.worker_subnet), [control])
         self.control_subnet_id = control.id
         self.worker_subnet_id = worker.id
         self.last = worker
@@ -101,16 +100,17 @@ class Network(Part):
             }
         )
 
-    def _network(self, args: NetworkArgs, *, protect: bool) -> hcloud.Network:
+    def _network(self, config: ClusterConfig) -> hcloud.Network:
         # Users may enable these options directly at Hetzner. After a refresh, the provider would
         # otherwise disable them again.
         ignored = ["delete_protection", "expose_routes_to_vswitch"]
+        protect = config.deletion_protection or self._is_protected
         network = hcloud.Network(
             self.pulumi_resource_name,
-            name=args["cluster_name"],
-            ip_range=args["cidr"],
-            labels=naming.labels(args["cluster_name"]),
+            name=config.cluster_name,
+            ip_range=str(config.network.cidr),
+            labels=naming.labels(config.cluster_name),
             opts=self.child_options(protect=protect, ignore_changes=ignored),
         )
-        refuse_if_moved(self, network, args["cluster_name"])
+        refuse_if_moved(self, network, config.cluster_name)
         return network

@@ -78,7 +78,7 @@ def declare_node_updates(
 
     Args:
         stages: The control planes, then the workers of each pool.
-        leaves_with: For a standalone pool: its workers, which are drained when it is deleted, and
+        leaves_with: For a pool with `join`: its workers, which are drained when it is deleted, and
             a resource of the cluster, whose deletion in the same run skips the drain.
     """
     turns = _turns(stages, rollout.max_unavailable)
@@ -103,14 +103,14 @@ def declare_node_updates(
         ),
         scope.options(depends_on=[roster, *_ends(nodes, turns)], deleted_with=cluster),
     )
-    return kubernetes_upgrade(rollout, system, after=[finished], scope=scope) or [finished]
+    return _kubernetes_upgrade(rollout, system, after=[finished], scope=scope) or [finished]
 
 
-def kubernetes_upgrade(
+def _kubernetes_upgrade(
     rollout: ChangeInputs,
     system: WantedSystem,
     *,
-    after: pulumi.Input[Sequence[pulumi.Resource]],
+    after: Sequence[pulumi.Resource],
     scope: Scope,
 ) -> list[pulumi.Resource]:
     """Declare the Kubernetes upgrade, if `system` has a Kubernetes version."""

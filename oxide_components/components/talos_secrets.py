@@ -15,19 +15,20 @@ from oxide_components.common.facts import naming
 from oxide_components.common.mocked import required
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.stack_traces import without_stack_traces
+from oxide_components.settings.cluster_config import ClusterConfig
 
+from .arguments.given import given_arguments
 from .arguments.spec_types import TalosSecretsSpec
-from .arguments.standalone_args import TalosSecretsArgs
 from .base.part import Part
+from .guards.new_secrets import unless_running
 from .machine_config.provider_functions import ClientConfiguration, MachineSecrets
-from .standalone.forms import is_composed, validated
 
 
 class TalosSecrets(Part):
     """
     A cluster's machine secrets and Talos client credentials.
 
-        secrets = TalosSecrets("secrets", {})
+        secrets = TalosSecrets("secrets")
 
     Its children are declared when `CiliumRelease` completes the cluster.
 
@@ -47,7 +48,7 @@ class TalosSecrets(Part):
     def __init__(
         self,
         name: str,
-        args: TalosSecretsSpec,
+        args: TalosSecretsSpec | None = None,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
@@ -58,28 +59,19 @@ class TalosSecrets(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        if is_composed(f"TalosSecrets {name}", args, TalosSecretsSpec, TalosSecretsArgs):
-            super().__init__(name, opts, args)
-        else:
-            standalone = validated(f"TalosSecrets {name}", args, TalosSecretsArgs)
-            super().__init__(name, opts)
-            self.declare(standalone)
+        spec = given_arguments(f"TalosSecrets {name}", args, standalone_key="config_contract")
+        super().__init__(name, opts, spec)
 
-    def declare(
-        self,
-        args: TalosSecretsArgs,
-        *,
-        protect: bool = False,
-        hooks: pulumi.ResourceHookBinding | None = None,
-    ) -> pulumi.CustomResource:
+    def declare(self, config: ClusterConfig, contract: pulumi.Input[str]) -> pulumi.CustomResource:
         """Declare the secrets. For Oxide's internal use."""
+        is_restored = bool(config.backup.restore_from)
         secrets = talos.machine.Secrets(
             self.pulumi_resource_name,
-            talos_version=args["config_contract"],
+            talos_version=contract,
             opts=self.child_options(
-                protect=protect or self._is_protected,
-                import_=args.get("secrets_file"),
-                hooks=hooks,
+                protect=config.deletion_protection or self._is_protected,
+                import_=config.backup.secrets_file,
+                hooks=unless_running(self, config.cluster_name, is_restored=is_restored),
                 # If `talos_version` were lowered, the Talos provider would replace every CA.
                 ignore_changes=["talos_version"],
                 additional_secret_outputs=["machineSecrets", "clientConfiguration"],

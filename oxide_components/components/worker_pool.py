@@ -21,7 +21,6 @@ from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.outputs import hetzner_labels
 
 from .arguments.spec_types import WorkerPoolSettings
-from .arguments.typed_arguments import TaintDict
 from .base.operations import providers_of
 from .base.part import Part
 from .control_plane import ControlPlane
@@ -87,7 +86,7 @@ class WorkerPool(Part):
             plane.pools.append(self)
         else:
             plan = with_run_error(planned_pool)(name, args)
-            super().__init__(name, pool_options(name, plan, opts))
+            self._register(name, pool_options(name, plan, opts))
             declare_pool(self, plan, self.declare)
 
     def declare(self, plan: PlannedPool) -> list[NodeInfo]:
@@ -134,11 +133,8 @@ class WorkerPool(Part):
 def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
     """Return the argument `control_plane`. Raises RunError if no pool can be added to it."""
     plane = args["control_plane"]
-    if not isinstance(plane, ControlPlane) or plane.spec is None:
-        raise pulumi.RunError(
-            f"{title}:control_plane: the argument must be a ControlPlane that was declared with "
-            "the arguments network, firewall, image and secrets"
-        )
+    if not isinstance(plane, ControlPlane):
+        raise pulumi.RunError(f"{title}:control_plane: the argument must be a ControlPlane")
     if plane.identity:
         # Store the error, so that it stops the whole update. The cluster's `Roster` resource was
         # declared without this pool's workers, and would remove them if they exist.
@@ -148,8 +144,3 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
         )
         raise plane.order_error
     return plane
-
-
-# Use `WorkerPoolSpec` and `TaintDict`. These are their earlier names.
-WorkerPoolArgs = WorkerPoolSpec
-TaintArgs = TaintDict

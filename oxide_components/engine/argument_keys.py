@@ -1,11 +1,10 @@
 """
-Reports unknown and missing keys in the `args` dictionary of a component. Python does not check the
+Reports unknown keys in the `args` dictionary of a component. Python does not check the
 keys of a TypedDict at run time.
 """
 
 import difflib
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any
 
 import pulumi
 
@@ -17,7 +16,7 @@ def require_mapping(title: str, args: object) -> None:
     if not isinstance(args, Mapping):
         raise pulumi.RunError(
             f"{title}: `args` has the type {type(args).__name__}; pass a dictionary of arguments, "
-            "or {} for the defaults"
+            "and then the resource options"
         )
 
 
@@ -34,25 +33,3 @@ def unknown_arguments(
         similar = difflib.get_close_matches(name, known, n=1, cutoff=0.75)
         fix = f"did you mean {similar[0]}?" if similar else f"use {', '.join(sorted(known))}"
         yield Problem(name, "the argument", "does not exist", (fixes or {}).get(name, fix))
-
-
-def missing_arguments(
-    args: Mapping[str, Any], kind: Any, fix: str = "set it", prefix: str = ""
-) -> Iterator[Problem]:
-    """Report each required key of the TypedDict `kind` that `args` lacks."""
-    for name in sorted(kind.__required_keys__):
-        if args.get(name) is None:
-            yield Problem(f"{prefix}{name}", "the argument", "is missing", fix)
-
-
-def key_problems(args: Mapping[str, Any], kind: Any, alternative: str = "") -> list[Problem]:
-    """
-    Return a `Problem` for each key of `args` that the TypedDict `kind` does not define, and for
-    each required key that is missing.
-
-    If `alternative` is given, the advice for a missing key reads "set it, or <alternative>".
-    """
-    return [
-        *unknown_arguments(args, kind.__required_keys__ | kind.__optional_keys__),
-        *missing_arguments(args, kind, f"set it, or {alternative}" if alternative else "set it"),
-    ]

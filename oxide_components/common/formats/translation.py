@@ -41,14 +41,6 @@ _DEFAULT_AUTHORIZERS: Final = [{"name": "node", "type": "Node"}, {"name": "rbac"
 _DEFAULT_DISCOVERY: Final = {"name": "default", "endpoint": "https://discovery.talos.dev/"}
 
 
-class StandalonePatch(str):
-    """
-    A patch of a standalone component, which must keep the effect that it had in release 0.8.
-
-    It can pin a standard image, and its deletion of a kind in `OLD_FORM_KEYS` is ignored.
-    """
-
-
 @dataclass(frozen=True, repr=False)
 class Piece:
     """A patch for Talos: either the user's text, or the translation of one document or field."""
@@ -95,26 +87,8 @@ def pieces_of(*patches: str, is_worker: bool = False) -> list[Piece]:
 
 def translated_patches(patches: Sequence[str], *, is_worker: bool = False) -> list[str]:
     """Return a node's patches for Talos. Translating the result again changes nothing."""
-    texts = []
-    for patch, pieces in zip(patches, translate(patches, is_worker=is_worker), strict=True):
-        for piece in pieces:
-            if isinstance(patch, StandalonePatch):
-                texts.append(piece.text)
-            else:
-                texts += without_standard_images(piece.text)
-    return texts
-
-
-def without_conflicting_deletions(patches: Sequence[str]) -> Sequence[str]:
-    """Return patches without their conflicting documents, if all of those are deletions."""
-    conflicting = [*filter(_is_conflicting, _documents(*filter(_has_conflict, patches)))]
-    if not conflicting or not all(map(is_deletion, conflicting)):
-        return patches
-    remainders = (
-        "".join(text for text in document_texts(patch) if not _has_conflict(text))
-        for patch in patches
-    )
-    return [patch for patch in remainders if not is_empty(patch)]
+    pieces = pieces_of(*patches, is_worker=is_worker)
+    return [text for piece in pieces for text in without_standard_images(piece.text)]
 
 
 class _Translator:
@@ -125,12 +99,9 @@ class _Translator:
         self._is_worker = is_worker
         self._has_old_discovery = any(value_at(main, "cluster.discovery") for main in documents)
         self._kinds = [document["kind"] for document in filter(_is_conflicting, documents)]
-        deleting = _documents(
-            *(patch for patch in patches if not isinstance(patch, StandalonePatch))
-        )
         self._deletions_ahead = [
             document["kind"]
-            for document in filter(_is_conflicting, deleting)
+            for document in filter(_is_conflicting, documents)
             if is_deletion(document) and document["kind"] in OLD_FORM_KEYS
         ]
         """Such a deletion undoes the earlier documents of its kind, and leaves the old form."""

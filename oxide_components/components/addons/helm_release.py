@@ -36,11 +36,10 @@ def helm_release(
     chart: pulumi.Input[str],
     repository: pulumi.Input[str] | None,
     values: pulumi.Input[Mapping[str, Any]],
-    kubeconfig: pulumi.Input[str] | None,
+    kubeconfig: pulumi.Input[str],
     opts: pulumi.ResourceOptions,
     timeout: int = RELEASE_TIMEOUT,
     max_history: int = 5,
-    skip_await: bool = True,
     shared_secrets: Mapping[str, bool] = MappingProxyType({}),
     take_ownership: bool = False,
     check: ValuesCheck = lambda _: (),
@@ -52,11 +51,9 @@ def helm_release(
         name: The Helm release name. It is set explicitly instead of by Pulumi's auto-naming, so
             that the release keeps one name and one history.
         repository: The URL of the chart repository. None if the chart is a path or an oci:// URL.
-        kubeconfig: Used to repair the release's history after a Helm operation was killed. If None,
-            the killed operation stays pending and blocks later upgrades.
+        kubeconfig: Used to repair the release's history after a Helm operation was killed.
         timeout: Seconds that Helm may take. A pending operation of another Helm client is assumed
             to be abandoned once it is this old.
-        skip_await: Whether a `Rollout` waits for the pods instead of Helm.
         shared_secrets: Secrets that either Helm or a controller in the cluster writes, depending on
             the Helm values. Maps each Secret's name to whether Helm must keep it when the chart
             stops rendering it.
@@ -71,7 +68,7 @@ def helm_release(
         Return the Helm values, or fail if they disable a security feature that the installed
         release has enabled.
         """
-        if kubeconfig is None or not judge(_problems(name, resolved, check), ()).errors:
+        if not judge(_problems(name, resolved, check), ()).errors:
             return resolved
         # Depend on the kubeconfig only if the check needs it. The kubeconfig is unknown in a new
         # cluster's preview, and would make the values unknown too.
@@ -98,12 +95,11 @@ def helm_release(
 
         return pulumi.ResourceHook(f"{logical_name}-before-{moment}", run)
 
-    own = pulumi.ResourceOptions(ignore_changes=["takeOwnership"])
-    if kubeconfig:
-        own.hooks = pulumi.ResourceHookBinding(
-            before_create=[hook("install", HelmHistory.clear_for_install)],
-            before_update=[hook("upgrade", before_upgrade)],
-        )
+    hooks = pulumi.ResourceHookBinding(
+        before_create=[hook("install", HelmHistory.clear_for_install)],
+        before_update=[hook("upgrade", before_upgrade)],
+    )
+    own = pulumi.ResourceOptions(ignore_changes=["takeOwnership"], hooks=hooks)
     return kubernetes.helm.v3.Release(
         logical_name,
         name=name,
@@ -116,7 +112,8 @@ def helm_release(
         timeout=timeout,
         # Keep a failed first install in the state, so that the next `pulumi up` repairs it.
         atomic=False,
-        skip_await=skip_await,
+        # A `Rollout` waits for the pods instead of Helm.
+        skip_await=True,
         max_history=max_history,
         take_ownership=take_ownership or None,
         opts=pulumi.ResourceOptions.merge(opts, own),

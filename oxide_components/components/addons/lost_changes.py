@@ -12,12 +12,12 @@ import pulumi
 from oxide_components.clients.kubernetes.helm_history import KnowsReleases
 
 
-def restore_count(kubeconfig: pulumi.Input[str] | None) -> pulumi.Output[Any]:
+def restore_count(kubeconfig: pulumi.Input[str]) -> pulumi.Output[Any]:
     """Return a number that increases with the first refresh after each restore. None at first."""
     return pulumi.Output.from_input(_restore_count(kubeconfig))
 
 
-async def release_description(release: str, kubeconfig: pulumi.Input[str] | None) -> Any:
+async def release_description(release: str, kubeconfig: pulumi.Input[str]) -> Any:
     """
     Return a release description that changes after an incomplete or manual revision, or a restore.
 
@@ -37,12 +37,12 @@ async def release_description(release: str, kubeconfig: pulumi.Input[str] | None
     return ". ".join(["Applied by Pulumi", *notes]) if notes else None
 
 
-async def _restore_count(kubeconfig: pulumi.Input[str] | None) -> int | None:
+async def _restore_count(kubeconfig: pulumi.Input[str]) -> int | None:
     recorder = await _recorder(kubeconfig)
     count = await recorder.refreshed_restores.future() if recorder else None
     return int(count) if count else None
 
 
-async def _recorder(kubeconfig: pulumi.Input[str] | None) -> KnowsReleases | None:
+async def _recorder(kubeconfig: pulumi.Input[str]) -> KnowsReleases | None:
     resources = await pulumi.Output.from_input(kubeconfig).resources()
     return next((entry for entry in resources if isinstance(entry, KnowsReleases)), None)

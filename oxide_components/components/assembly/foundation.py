@@ -7,10 +7,7 @@ from typing import cast
 import pulumi
 
 from oxide_components.common.facts.firewall_rules import normalise
-from oxide_components.components.api_load_balancer import ApiLoadBalancer, ApiLoadBalancerArgs
-from oxide_components.components.arguments.firewall_args import FirewallArgs
-from oxide_components.components.arguments.standalone_args import NetworkArgs, TalosSecretsArgs
-from oxide_components.components.guards.new_secrets import unless_running
+from oxide_components.components.api_load_balancer import ApiLoadBalancer
 from oxide_components.components.servers.image_selection import NO_IMAGE, Images, given_images
 from oxide_components.engine.component import (
     child_options,
@@ -25,7 +22,7 @@ from oxide_components.provider.hetzner.image_resource import TalosImage, TalosIm
 from oxide_components.provider.hetzner.ssh_key import SshKey, SshKeyProps
 from oxide_components.provider.identity.admin_address import current_cidr
 from oxide_components.provider.identity.temporary_address import lasting_cidr
-from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER, PUBLIC
+from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.pool_layout import groups
@@ -33,21 +30,6 @@ from oxide_components.settings.pool_layout import groups
 from . import resource_args
 from .context import Assembly
 from .rotation import Rotation
-
-
-def declare_network(cluster: Assembly) -> None:
-    config = cluster.config
-    network = config.network
-    args = NetworkArgs(
-        cluster_name=config.cluster_name,
-        cidr=str(network.cidr),
-        control_subnet_cidr=str(network.control_plane_subnet),
-        worker_subnet_cidr=str(network.worker_subnet),
-        network_zone=config.network_zone,
-        network_id=cast_input(resource_args.network_id(config)),
-        nat_gateway=str(network.nat_gateway) if network.nat_gateway else None,
-    )
-    cluster.network.declare(args, protect=config.deletion_protection)
 
 
 def declare_firewalls(cluster: Assembly) -> pulumi.Input[Sequence[str]]:
@@ -67,17 +49,8 @@ def declare_firewalls(cluster: Assembly) -> pulumi.Input[Sequence[str]]:
         return lasting_cidr(cluster.account, config.cluster_name, own, others, config.form)
 
     current = input_of(config, with_run_error(look_up, cluster.control_plane))
-    args = FirewallArgs(
-        cluster_name=config.cluster_name,
-        admin_cidrs=fixed,
-        allow_public_api=config.api.allow_public,
-        worker_ingress_ports=config.firewall.worker_ports,
-        # Without workers, the control planes run the workloads.
-        control_plane_ingress_ports=() if config.worker_count else config.firewall.worker_ports,
-        extra_rules=cast_input(input_of(config.firewall, lambda firewall: firewall.rules)),
-    )
     if cluster.firewall:
-        cluster.firewall.declare(args, current)
+        cluster.firewall.declare(config, fixed, current)
     return computed(_with_current, fixed, current) if current else fixed
 
 
@@ -89,26 +62,9 @@ def declare_load_balancer(cluster: Assembly) -> ApiLoadBalancer | None:
     config = cluster.config
     if config.api.load_balancer == NO_LOAD_BALANCER:
         return None
-    args = ApiLoadBalancerArgs(
-        cluster_name=config.cluster_name,
-        location=config.location,
-        subnet_id=cluster.network.control_subnet_id,
-        private_address=str(config.address_plan.load_balancer_address),
-        public=config.api.load_balancer == PUBLIC,
-        type=config.api.load_balancer_type,
-    )
     options = cluster.scope.options(depends_on=[cluster.check])
-    return ApiLoadBalancer(cluster.scope.name("api"), args, options)
-
-
-def declare_secrets(cluster: Assembly) -> pulumi.CustomResource:
-    config = cluster.config
-    args = TalosSecretsArgs(
-        config_contract=cluster.identity.contract, secrets_file=config.backup.secrets_file
-    )
-    is_restored = bool(config.backup.restore_from)
-    hooks = unless_running(cluster.secrets, config.cluster_name, is_restored=is_restored)
-    return cluster.secrets.declare(args, protect=config.deletion_protection, hooks=hooks)
+    subnet_id = cluster.network.control_subnet_id
+    return ApiLoadBalancer(cluster.scope.name("api"), config, subnet_id, options)
 
 
 def declare_rotation(cluster: Assembly, original: pulumi.Resource) -> Rotation | None:

@@ -6,7 +6,8 @@ import pulumi
 
 from oxide_components.components.machine_config.patch_preview import preview_patches
 from oxide_components.components.rolling_update import DeferredConfigs, declare_node_updates
-from oxide_components.components.servers.join import JoinArgs
+from oxide_components.components.servers.control_planes import PlannedControlPlanes
+from oxide_components.components.servers.join import WorkerArgs
 from oxide_components.components.servers.workers import PlannedPool
 from oxide_components.components.standalone.updates import ends_of_pools
 from oxide_components.engine.dependencies import waits_for
@@ -34,13 +35,21 @@ def preview_config_patches(cluster: Assembly) -> None:
 def declare_control_planes(
     cluster: Assembly, configs: pulumi.Output[Sequence[pulumi.Resource]]
 ) -> None:
+    plan = PlannedControlPlanes(
+        config=cluster.config,
+        shared=cluster.shared,
+        images=cluster.images,
+        subnet_id=cluster.network.control_subnet_id,
+        firewall_ids=[firewall.control_plane_id for firewall in cluster.firewalls],
+        client_configuration=cluster.secrets.client_configuration,
+        balancer=cluster.balancer,
+        etcd_snapshot=cluster.etcd_snapshot,
+    )
     cluster.control_plane.declare(
-        resource_args.control_plane(cluster),
+        plan,
         resource_args.rollout(cluster),
         configs,
-        protect=cluster.config.deletion_protection,
         after=[declare_cloud_cleanup(cluster)],
-        unused_addresses=cluster.config.unused_addresses,
         upgrade_held=resource_args.pausing_setting(cluster.config),
         pools_so_far=cluster.pools_so_far,
     )
@@ -114,6 +123,6 @@ def declare_rotation_pass(
     return [cluster.rotation.finish(plane.rollout, names, after, other_pools)]
 
 
-def _join_before_upgrade(cluster: Assembly) -> JoinArgs:
+def _join_before_upgrade(cluster: Assembly) -> WorkerArgs:
     """New workers get the Kubernetes version that the API servers run before this update."""
     return {**cluster.join, "kubernetes_version": cluster.control_plane.kubernetes_version}

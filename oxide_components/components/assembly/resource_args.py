@@ -6,28 +6,24 @@ from typing import Any, cast
 
 import pulumi
 
-from oxide_components.clients.kubernetes.helm_history import NAMESPACE
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import CURRENT
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from oxide_components.common.formats.translation import translated_patches
-from oxide_components.components.addons.wiring import guarded_addons
-from oxide_components.components.arguments.control_plane_args import ControlPlaneArgs
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.components.machine_config.documents import (
     NodeFacts,
-    etcd_backup_patch,
     facts_of,
     with_own_patch,
 )
-from oxide_components.components.servers.image_selection import image_for
-from oxide_components.components.servers.join import JoinArgs
-from oxide_components.components.servers.workers import planned_workers, worker_facts
+from oxide_components.components.servers.control_planes import backup_patches
+from oxide_components.components.servers.join import JoinArgs, WorkerArgs
+from oxide_components.components.servers.workers import worker_facts
 from oxide_components.engine.component import computed
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
 from oxide_components.provider.addons.gateway_api import crd_source
-from oxide_components.provider.identity.cluster_identity import ClusterIdentityArgs
+from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.provider.machine_config.config_validation import (
     packed_profiles,
     remaining_problems,
@@ -45,30 +41,30 @@ from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 from .context import Assembly
 
 
-def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> ClusterIdentityArgs:
+def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> IdentityProps:
     """Return the arguments of `ClusterIdentity`: the immutable settings and the versions."""
     crds = crd_source(config.cilium.gateway_api_manifest)
-    return {
+    return IdentityProps(
         **config.address_plan.texts,
-        "cluster_name": config.cluster_name,
-        "network_cidr": str(config.network.cidr),
-        "network_zone": config.network_zone,
-        "routing_mode": config.cilium.routing_mode,
-        "access": "public" if config.network.public_control_planes else "private",
-        "worker_access": "public" if config.network.public_workers else "private",
-        "network_id": cast_input(network_id(config)) or 0,
-        "talos_version": config.talos_version,
-        "kubernetes_version": config.kubernetes_version,
-        "cilium_version": config.cilium.version,
-        "untested_versions": config.rollout.untested_versions,
-        "detect_admin_cidrs": config.given("admin_cidrs") is None,
-        "allows_current": _allows_current(config),
-        "generation": generation if (generation := config.credentials.generation) > 1 else None,
-        "secrets_file": config.backup.secrets_file,
-        "fixed_addresses": _fixed_addresses(config),
-        "gateway_api": config.stored("cilium", crds) if config.cilium.gateway_api else "",
-        "node_profiles": cast_input(profiles),
-    }
+        cluster_name=config.cluster_name,
+        network_cidr=str(config.network.cidr),
+        network_zone=config.network_zone,
+        routing_mode=config.cilium.routing_mode,
+        access="public" if config.network.public_control_planes else "private",
+        worker_access="public" if config.network.public_workers else "private",
+        network_id=cast_input(input_of(config.network, lambda network: network.id)) or 0,
+        talos_version=config.talos_version,
+        kubernetes_version=config.kubernetes_version,
+        cilium_version=config.cilium.version,
+        untested_versions=config.rollout.untested_versions,
+        detect_admin_cidrs=config.given("admin_cidrs") is None,
+        allows_current=_allows_current(config),
+        generation=generation if (generation := config.credentials.generation) > 1 else None,
+        secrets_file=config.backup.secrets_file,
+        fixed_addresses=_fixed_addresses(config),
+        gateway_api=cast_input(config.stored("cilium", crds)) if config.cilium.gateway_api else "",
+        node_profiles=cast_input(profiles),
+    )
 
 
 def _allows_current(config: ClusterConfig) -> bool:
@@ -80,11 +76,6 @@ def _allows_current(config: ClusterConfig) -> bool:
     if isinstance(cidrs := config.given("admin_cidrs"), Pending):
         return isinstance(cidrs.given, list) and CURRENT in cidrs.given
     return config.allows_current
-
-
-def network_id(config: ClusterConfig) -> pulumi.Input[int | None]:
-    """Return the ID of the user's own network. None if Oxide creates the network."""
-    return input_of(config.network, lambda network: network.id)
 
 
 def user_image(config: ClusterConfig) -> pulumi.Input[Any]:
@@ -124,8 +115,8 @@ def _profiles(config: Settings) -> list[NodeProfile]:
     facts = facts_of(config, "")
     network = config.network
     control_planes, *workers = node_profiles(config)
-    backup_patches = [Patch(text=text) for text in _backup_patches(config)]
-    control_planes = replace(control_planes, patches=[*backup_patches, *control_planes.patches])
+    for_backups = [Patch(text=text) for text in backup_patches(config)]
+    control_planes = replace(control_planes, patches=[*for_backups, *control_planes.patches])
     name = naming.server_name(config.cluster_name, control_planes.pool, 1)
     node = NodeFacts(name=name, pool=control_planes.pool, public=network.public_control_planes)
     profiles = [with_own_patch(control_planes, facts, node)]
@@ -137,10 +128,6 @@ def _profiles(config: Settings) -> list[NodeProfile]:
         )
         profiles.append(with_own_patch(profile, facts, node))
     return profiles
-
-
-def _backup_patches(config: Settings) -> list[str]:
-    return [etcd_backup_patch(NAMESPACE)] if config.backup.schedule else []
 
 
 def _fixed_addresses(config: ClusterConfig) -> dict[str, str]:
@@ -202,12 +189,12 @@ def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]
     return pairs
 
 
-def join(cluster: Assembly) -> JoinArgs:
+def join(cluster: Assembly) -> WorkerArgs:
     """
     Return the values that the cluster's own worker pools need to create servers that join the
     cluster.
     """
-    return JoinArgs(
+    return WorkerArgs(
         # mypy assumes that `shared` can have more keys than it declares.
         **cluster.shared,  # type: ignore[typeddict-item]
         location=cluster.config.location,
@@ -250,41 +237,6 @@ def join_of_others(cluster: Assembly) -> JoinArgs:
         "node_timeout": config.rollout.node_timeout,
         "held": pausing_setting(config),
     }
-
-
-def control_plane(cluster: Assembly) -> ControlPlaneArgs:
-    """
-    Return the arguments of the `ControlPlane`.
-
-    They also list the desired workers. The `ControlPlane` declares the `Roster` resource, which
-    drains and removes a node when it is no longer listed.
-    """
-    config = cluster.config
-    return ControlPlaneArgs(
-        cluster=cluster.shared,
-        server_type=config.control_plane_server_type,
-        fallback_server_types=config.control_plane_fallback_types,
-        location=config.location,
-        locations=config.control_plane_locations,
-        image_id=image_for(cluster.images, config.control_plane_server_type, cluster.control_plane),
-        subnet_id=cluster.network.control_subnet_id,
-        firewall_ids=[firewall.control_plane_id for firewall in cluster.firewalls],
-        public=config.network.public_control_planes,
-        ipv6=config.network.ipv6,
-        rdns=config.network.rdns,
-        load_balancer=cluster.balancer.access if cluster.balancer else None,
-        client_configuration=cluster.secrets.client_configuration,
-        config_patches=input_of(
-            config, lambda resolved: [*_backup_patches(resolved), *resolved.patches_of()]
-        ),
-        workers=[
-            node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
-        ],
-        autoscaled_pools=[pool.name for pool in config.autoscaled_pools],
-        restore_from=cast_input(cluster.etcd_snapshot),
-        moved_from=config.backup.moved_from,
-        addons=guarded_addons(config),
-    )
 
 
 def with_all_patches(config: ClusterConfig, pool: WorkerPoolConfig) -> WorkerPoolConfig:

@@ -44,12 +44,6 @@ The arguments of `ControlPlane` whose values are other components, with the clas
 have.
 """
 
-_STANDALONE_KEYS: Final = {
-    "network": "network_zone and cluster_name (an argument of the ControlPlane)",
-    "firewall": "cluster_name (an argument of the ControlPlane)",
-    "secrets": "config_contract",
-}
-
 
 class Specs:
     """The arguments of one cluster's components, and the problems that they have."""
@@ -64,9 +58,9 @@ class Specs:
 
     def read(self, cilium_spec: Mapping[str, Any]) -> None:
         plane = self._plane
-        self._read("ControlPlane", plane.spec or {}, *LINKS, *NESTED_GROUPS)
+        self._read("ControlPlane", plane.spec, *LINKS, *NESTED_GROUPS)
         for group in NESTED_GROUPS:
-            self._read_nested(group, self._plain(plane.title, group, (plane.spec or {}).get(group)))
+            self._read_nested(group, self._plain(plane.title, group, plane.spec.get(group)))
         for key, kind in LINKS.items():
             self._read_link(key, kind)
         self._settings["workerPools"] = [self._read_pool(pool) for pool in plane.pools]
@@ -125,7 +119,7 @@ class Specs:
         elif argument and argument.component != "ControlPlane":
             reason = "belongs to a different component"
             fix = f"pass it to the {argument.component} as {argument.name}"
-        elif argument and (plane.spec or {}).get(argument.name) is not None:
+        elif argument and plane.spec.get(argument.name) is not None:
             reason = f"is also given as {argument.name}"
             fix = "remove one of them"
         else:
@@ -145,16 +139,13 @@ class Specs:
             target[key] = value
 
     def _read_link(self, key: str, kind: type[Part]) -> None:
-        part = (self._plane.spec or {}).get(key)
+        part = self._plane.spec.get(key)
         name = kind.__name__
         if part is None and kind is Firewall:
             return
         if not isinstance(part, kind):
             reason = "is missing" if part is None else f"has the type {type(part).__name__}"
-            fix = f'pass a component, such as oxide.{name}("{key}", {{}})'
-        elif part.spec is None:
-            reason = f"is a standalone {name}, which a ControlPlane cannot use"
-            fix = f"remove {_STANDALONE_KEYS[key]} from the arguments of {part.title}"
+            fix = f'pass a component, such as oxide.{name}("{key}")'
         elif part.identity:
             reason = "is part of a different cluster"
             fix = f"declare another {name} for this one"
@@ -166,7 +157,7 @@ class Specs:
         self._report(self._plane.title, [Problem(key, "the argument", reason, fix)])
 
     def _read_pool(self, pool: Part) -> dict[str, Any]:
-        spec = pool.spec or {}
+        spec = pool.spec
         known = [setting.name for setting in settings_of(WorkerPoolConfig)]
         advice = owner_advice() | ONLY_WITH_JOIN
         self._report(pool.title, unknown_arguments(spec, [*known, "control_plane"], advice))
@@ -186,7 +177,7 @@ class Specs:
             ("rollout", "workers_generation", "generation in the WorkerPool"),
             ("backup", "secrets_file", "secrets_file in the TalosSecrets"),
         ):
-            given = (plane.spec or {}).get(group)
+            given = plane.spec.get(group)
             if isinstance(given, Mapping) and key_of(key) in map(key_of, map(str, given)):
                 yield Problem(f"{group}.{key}", "the argument", "is not supported", f"set {owner}")
         servers = (self.links.get("network"), self.links.get("firewall"), *plane.pools)
@@ -198,9 +189,9 @@ class Specs:
 
     def _firewall_problems(self) -> Iterator[Problem]:
         is_private = str(self._settings.get("network", {}).get("publicNodes", "")).lower() == "none"
-        is_given = (self._plane.spec or {}).get("firewall") is not None
+        is_given = self._plane.spec.get("firewall") is not None
         if not is_private and not is_given:
-            fix = 'pass a component, such as oxide.Firewall("firewall", {})'
+            fix = 'pass a component, such as oxide.Firewall("firewall")'
             yield Problem("firewall", "the argument", "is missing", fix)
         elif is_given and is_private:
             reason = "has no effect, because no node has a public IP address"
@@ -227,7 +218,7 @@ class Specs:
             title = self._plane.pools[index].title
         elif path == "workerServerType":
             # A pool without a server type has the default of this setting.
-            pools = (pool for pool in self._plane.pools if not (pool.spec or {}).get("server_type"))
+            pools = (pool for pool in self._plane.pools if not pool.spec.get("server_type"))
             title = next(pools, self._plane).title
             path = "server_type"
         elif (argument := argument_at(path)) and argument.path not in self._nested:

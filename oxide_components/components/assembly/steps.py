@@ -28,10 +28,10 @@ def declare_cluster(
     identity.attach_components(cluster)
     cluster.late_warnings = late_warnings(cluster)
 
-    foundation.declare_network(cluster)
+    cluster.network.declare(cluster.config)
     cluster.admin_cidrs = foundation.declare_firewalls(cluster)
     cluster.balancer = foundation.declare_load_balancer(cluster)
-    secrets = foundation.declare_secrets(cluster)
+    secrets = cluster.secrets.declare(cluster.config, cluster.identity.contract)
     cluster.etcd_snapshot = select_snapshot(cluster, secrets)
     cluster.rotation = foundation.declare_rotation(cluster, secrets)
     cluster.ssh_key = foundation.declare_ssh_key(cluster)

@@ -3,12 +3,10 @@
 from typing import Any, Final
 
 import pulumi
-import pulumiverse_talos as talos
 
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.rotation import PAGE
-from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.component import title_of
 from oxide_components.engine.recorded_state import State, alias_advice, recorded_state
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
@@ -31,22 +29,6 @@ def unless_running(
     name = f"{cluster_name}-{component.pulumi_resource_name}-unless-running"
     hook = pulumi.ResourceHook(name, check, pulumi.ResourceHookOptions(on_dry_run=True))
     return pulumi.ResourceHookBinding(before_create=[hook])
-
-
-def refuse_in_preview(plane: pulumi.Resource, cluster: ClusterArgs, *, is_restored: bool) -> None:
-    """Fail a preview that creates the secrets of an existing standalone `ControlPlane`."""
-    secrets: Any = cluster["machine_secrets"]
-
-    async def check() -> None:
-        for source in await secrets.resources():
-            if isinstance(source, talos.machine.Secrets) and not await source.id.is_known():
-                urn = str(await source.urn.future())
-                if refusal := await _refusal(plane, urn, cluster["name"], is_restored=is_restored):
-                    raise pulumi.RunError(f"TalosSecrets {source.pulumi_resource_name}: {refusal}")
-
-    if pulumi.runtime.is_dry_run() and isinstance(secrets, pulumi.Output):
-        # Pulumi awaits every output, even an unused one.
-        _: pulumi.Output[None] = pulumi.Output.from_input(check())
 
 
 async def _refusal(

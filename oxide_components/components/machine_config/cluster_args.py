@@ -10,7 +10,7 @@ from .provider_functions import MachineSecrets
 
 
 class ClusterArgs(ClusterFacts):
-    """Use `ClusterDict` for a `Cluster`. These are the values that all machine configs share."""
+    """The values that all machine configs share, including the secrets."""
 
     kubernetes_version: pulumi.Input[str]
     """Kubernetes version without the `v` prefix, for example 1.35.4."""

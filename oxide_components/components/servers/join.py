@@ -8,7 +8,7 @@ import pulumi
 
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.component import computed, none_if_skipped
-from oxide_components.errors import listed
+from oxide_components.errors import MIGRATION, Problem, listed
 
 from .image_selection import Images
 
@@ -17,16 +17,8 @@ _CREDENTIALS: Final = frozenset({"machine_secrets", "kubeconfig", "talosconfig",
 _UNKNOWN_SETTINGS: Final = "unknown_settings"
 
 
-class JoinArgs(ClusterArgs):
-    """
-    The settings and credentials that a `WorkerPool` needs to join a cluster, as returned by
-    `Cluster.join`.
-
-    A stack can export them, so that other Pulumi programs can add pools. If `control_planes`,
-    `kubeconfig` and `talosconfig` are omitted, the pool only creates servers, and does not update
-    or drain its nodes. Pools that are defined in a `Cluster`'s own settings are updated and drained
-    by that `Cluster`.
-    """
+class WorkerArgs(ClusterArgs):
+    """The values with which a cluster's workers are created."""
 
     location: pulumi.Input[str]
     """Default Hetzner location for worker pools."""
@@ -44,17 +36,25 @@ class JoinArgs(ClusterArgs):
     """Whether new servers get a public IPv6 network in addition to IPv4. Default: true."""
     hetzner_labels: NotRequired[pulumi.Input[Mapping[str, str]]]
     """The cluster's custom Hetzner labels, which the pool inherits. Default: none."""
-    identity: NotRequired[pulumi.Input[str]]
+
+
+class JoinArgs(WorkerArgs):
+    """
+    The output `join` of a cluster. A `WorkerPool` that gets it updates and drains its own nodes, so
+    it can be in another stack.
+    """
+
+    identity: pulumi.Input[str]
     """
     URN of the cluster's `ClusterIdentity` resource, which exists as long as the cluster does. The
     pool uses it to detect that a run deletes the whole cluster, in which case the workers are not
     drained.
     """
-    control_planes: NotRequired[pulumi.Input[Sequence[Mapping[str, pulumi.Input[str]]]]]
+    control_planes: pulumi.Input[Sequence[Mapping[str, pulumi.Input[str]]]]
     """The `name`, `private_address` and `public_address` of each control plane."""
-    kubeconfig: NotRequired[pulumi.Input[str]]
+    kubeconfig: pulumi.Input[str]
     """Kubeconfig with an entry for each control plane (secret)."""
-    talosconfig: NotRequired[pulumi.Input[str]]
+    talosconfig: pulumi.Input[str]
     """Talos credentials (secret)."""
     drain_timeout: NotRequired[pulumi.Input[int]]
     """Timeout in seconds for draining one node."""
@@ -92,6 +92,17 @@ def for_export(join: JoinArgs, unknown_settings: pulumi.Input[Sequence[str]]) ->
     )
 
 
+def join_problem(join: object) -> Problem | None:
+    """Return why a value is not the `join` of a cluster."""
+    fix = "pass the `join` of a cluster, or a ControlPlane as control_plane"
+    if not isinstance(join, Mapping):
+        reason = "is missing" if join is None else "is not a mapping or an output"
+        return Problem("join", "the argument", reason, fix)
+    if missing := sorted(key for key in JoinArgs.__required_keys__ if join.get(key) is None):
+        return Problem("join", "the argument", f"lacks {listed(missing)}", f"{fix}. {MIGRATION}")
+    return None
+
+
 def separate_fields(title: str, join: pulumi.Input[JoinArgs]) -> JoinArgs:
     """
     Split a single output into one per field, of which only the credentials stay secret.
@@ -102,6 +113,8 @@ def separate_fields(title: str, join: pulumi.Input[JoinArgs]) -> JoinArgs:
         return join
 
     def complete(values: Any) -> Any:
+        if problem := join_problem(values):
+            raise pulumi.RunError(problem.text(title))
         if paths := values.get(_UNKNOWN_SETTINGS):
             raise pulumi.RunError(
                 f"{title}:join: the Output lacks the cluster's {listed(paths)}, because the "

@@ -14,7 +14,7 @@ from oxide_components.engine.properties import cast_input
 from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
-from .join import JoinArgs
+from .join import WorkerArgs
 
 
 def worker_facts(
@@ -39,7 +39,7 @@ def worker_patches(pool: WorkerPoolConfig) -> list[GivenPatches]:
 class PlannedPool:
     """A validated worker pool, and the cluster that it joins."""
 
-    join: JoinArgs
+    join: WorkerArgs
     pool: WorkerPoolConfig
     rdns: str | None = None
     """Reverse DNS name of public IPs, where {name} is the server name. None keeps Hetzner's."""

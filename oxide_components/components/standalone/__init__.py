@@ -1,6 +1,5 @@
 """
-The standalone form of the components, whose arguments are IDs and credentials.
+A `WorkerPool` with the argument `join`, which can be in another stack than its cluster.
 
-A standalone component declares its resources at once, and has its own validation and rolling
-update. This form is frozen: it keeps working, and gets no new features.
+Such a pool declares its resources at once, and has its own validation and rolling update.
 """

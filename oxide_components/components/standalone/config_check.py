@@ -1,11 +1,10 @@
-"""Declares the validation of a standalone component's machine config."""
+"""Declares the validation of a joining pool's machine config."""
 
 from collections.abc import Sequence
 from typing import Any
 
 import pulumi
 
-from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.components.base.part import Part
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.components.machine_config.documents import (
@@ -30,13 +29,12 @@ def check_config_first(
     # Pulumi interrupts the program if the check fails.
     exit_on_interrupt()
     facts = {key: value for key, value in cluster.items() if key in ClusterFacts.__annotations__}
-    argument = "cluster" if node.pool == CONTROL_PLANE_POOL else "join"
 
     def profiles(known: Any, of_node: Any, of_all: Sequence[str], own: Sequence[Any]) -> str:
         profile = NodeProfile(
             pool=node.pool,
             patches=[
-                *named_patches(f"{argument}.config_patches", of_all or (), secret=True),
+                *named_patches("join.config_patches", of_all or (), secret=True),
                 *named_patches("config_patches", patch_texts(own), secret=True),
             ],
             control_subnet=known["control_subnet_cidr"],

@@ -1,59 +1,31 @@
-"""
-Orders the rolling updates of standalone components.
-
-Each component updates its own nodes. Those in one program find each other by the cluster's name, so
-the control planes are still updated first, then the workers, and then Kubernetes.
-"""
+"""Lets a cluster's last steps wait for the pools that join it in the same program."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 
 import pulumi
 
-from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.program_end import at_program_end
-from oxide_components.engine.properties import cast_input
-from oxide_components.provider.nodes.inputs import WantedSystem
 
 
-@dataclass
-class Updates:
-    """
-    The final resources of the rolling updates of one cluster's standalone components. Later updates
-    wait for them.
-    """
-
-    control_planes: list[pulumi.Resource] = field(default_factory=list)
-    pools: list[pulumi.Resource] = field(default_factory=list)
-
-
-def updates_of(cluster_name: pulumi.Input[str]) -> Updates:
-    if not isinstance(cluster_name, str):
-        return Updates()
-    updates: Updates = program_data("updates").setdefault(cluster_name, Updates())
-    return updates
+def record_ends(cluster_name: pulumi.Input[str], ends: Sequence[pulumi.Resource]) -> None:
+    """Record the final resources of a pool's rolling update."""
+    # The name is an Output if the cluster is in another program.
+    if isinstance(cluster_name, str):
+        _ends(cluster_name).extend(ends)
 
 
 def ends_of_pools(cluster_name: str) -> pulumi.Output[Sequence[pulumi.Resource]]:
     """
-    Return the final resource of the rolling update of each standalone `WorkerPool` of a cluster.
+    Return the final resource of the rolling update of each `WorkerPool` that joins a cluster.
 
     The output resolves when the program has ended, so it includes pools that are declared after
     this call.
     """
-    updates = updates_of(cluster_name)
-    return at_program_end(lambda: updates.pools)
+    ends = _ends(cluster_name)
+    return at_program_end(lambda: ends)
 
 
-def wanted_system(cluster: ClusterArgs, paused_by: pulumi.Input[str] = "") -> WantedSystem:
-    """
-    Return the desired Talos version and Image Factory schematic from `cluster`. `paused_by` is the
-    name of the setting that pauses the upgrade, or "" if it is not paused.
-    """
-    return WantedSystem(
-        talos_version=cast_input(cluster["talos_version"]),
-        schematic_id=cluster["schematic_id"],
-        talos_is_chosen=True,
-        held=lambda _: cast_input(paused_by),
-    )
+def _ends(cluster_name: str) -> list[pulumi.Resource]:
+    ends: list[pulumi.Resource] = program_data("updates").setdefault(cluster_name, [])
+    return ends

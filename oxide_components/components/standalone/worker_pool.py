@@ -1,8 +1,8 @@
 """Validates and declares a `WorkerPool` that has the argument `join`."""
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import pulumi
 
@@ -10,16 +10,14 @@ from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.components.base.part import Part
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.rolling_update import declare_node_updates, deferred_configs
-from oxide_components.components.servers.join import JoinArgs, separate_fields
+from oxide_components.components.servers.join import JoinArgs, join_problem, separate_fields
 from oxide_components.components.servers.workers import PlannedPool, worker_facts, worker_patches
-from oxide_components.engine.argument_keys import missing_arguments
-from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, load
 from oxide_components.engine.resource import in_this_stack, with_own_provider
 from oxide_components.engine.scope import Scope
-from oxide_components.errors import ConfigError, Problem
+from oxide_components.errors import ConfigError
 from oxide_components.provider.hetzner.ownership import labelled
-from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.nodes.resources.roster import Roster
 from oxide_components.provider.nodes.resources.roster_props import RosterProps
@@ -31,8 +29,7 @@ from oxide_components.settings.checks.worker_pools import read_pool, read_skippe
 from oxide_components.settings.outputs import after_outputs
 
 from .config_check import check_config_first
-from .ignored_deletions import without_ignored_deletions
-from .updates import updates_of, wanted_system
+from .updates import record_ends
 
 _DeclareServers = Callable[[PlannedPool], Sequence[NodeInfo]]
 
@@ -47,8 +44,7 @@ ONLY_WITH_JOIN: Final = {
 def pool_options(
     name: str, plan: PlannedPool, opts: pulumi.ResourceOptions | None
 ) -> pulumi.ResourceOptions | None:
-    if "talosconfig" in plan.join or plan.pool.size:
-        opts = with_own_provider(name, opts, form="pool")
+    opts = with_own_provider(name, opts, form="pool")
     if (uid := plan.join.get("uid")) is None:
         return opts
     return with_update_warnings(pulumi.ResourceOptions.merge(opts, labelled(lambda: uid)))
@@ -56,21 +52,12 @@ def pool_options(
 
 def declare_pool(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers) -> None:
     """Declare the check of the machine config, the workers, and their rolling update."""
-    plan = replace(plan, join=without_ignored_deletions(plan.join))
     if outputs := after_outputs(plan.pool):
         pool.wait_for(outputs)
     if plan.pool.size:
         node = worker_facts(plan.pool, plan.nodes[0].name, plan.join.get("public", True))
         check_config_first(pool, plan.join, node, worker_patches(plan.pool))
-    if "talosconfig" in plan.join:
-        _declare_with_updates(pool, plan, declare_servers)
-        return
-    pulumi.log.warn(
-        f"{pool.title}: existing workers get no new Talos version, patch or server type, "
-        "because `join` has no credentials; add talosconfig, kubeconfig and control_planes",
-        pool,
-    )
-    declare_servers(plan)
+    _declare_with_updates(pool, plan, declare_servers)
 
 
 def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _DeclareServers) -> None:
@@ -79,10 +66,10 @@ def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _Decla
 
     The pool gets its own `Roster`, which removes the workers that are no longer desired.
     """
-    join = plan.join
+    join = cast(JoinArgs, plan.join)
     scope = Scope(pool, f"{pool.pulumi_resource_name}-")
     rollout = replace(_pool_rollout(join), skip_nodes=plan.skip_nodes)
-    system = wanted_system(join, join.get("held", ""))
+    system = _wanted_system(join)
     running = RunningKubernetes(
         scope.name("running-kubernetes"),
         RunningKubernetesProps(
@@ -110,18 +97,26 @@ def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _Decla
         )
         nodes = declare_servers(replace(plan, join=join, roster=roster))
         configs.declare(nodes, rollout.cluster_name, system, scope)
-    updates = updates_of(join["name"])
     finished = declare_node_updates(
         # The first list is for control planes, and a pool has none.
         [[], nodes],
         rollout,
         roster,
         system,
-        after=waits_for(updates.control_planes) if updates.control_planes else [],
+        after=[],
         scope=scope,
-        leaves_with=(plan.nodes, in_this_stack(join.get("identity", ""))),
+        leaves_with=(plan.nodes, in_this_stack(join["identity"])),
     )
-    updates.pools.extend(finished)
+    record_ends(join["name"], finished)
+
+
+def _wanted_system(join: JoinArgs) -> WantedSystem:
+    return WantedSystem(
+        talos_version=cast_input(join["talos_version"]),
+        schematic_id=join["schematic_id"],
+        talos_is_chosen=True,
+        held=lambda _: cast_input(join.get("held", "")),
+    )
 
 
 def _pool_rollout(join: JoinArgs) -> ChangeInputs:
@@ -145,33 +140,23 @@ def _pool_rollout(join: JoinArgs) -> ChangeInputs:
 
 def planned_pool(name: str, args: Mapping[str, Any]) -> PlannedPool:
     """
-    Validate the arguments of a standalone `WorkerPool`, and return the pool to declare. Raises
+    Validate the arguments of a `WorkerPool` with `join`, and return the pool to declare. Raises
     ConfigError with all problems.
     """
     title = f"WorkerPool {name}"
-    problems = [problem.text(title) for problem in _join_problems(args.get("join"))]
+    given: Any = args.get("join")
+    # An Output is checked once it has resolved.
+    problem = None if isinstance(given, pulumi.Output | Awaitable) else join_problem(given)
+    problems = [problem.text(title)] if problem else []
     settings = {key: value for key, value in args.items() if key not in ONLY_WITH_JOIN}
     # If `join` is invalid, use a placeholder, so that the pool's other arguments are still
     # validated.
-    join: Any = {"public": False} if problems else separate_fields(title, args["join"])
+    join: Any = {} if problem else separate_fields(title, given)
     try:
-        pool = read_pool(name, settings, join)
+        pool = read_pool(name, settings)
         skipped = read_skipped(name, args.get("skip_nodes"), pool, join.get("name"))
     except ConfigError as error:
         problems += error.problems
     if problems:
         raise ConfigError(problems)
     return PlannedPool(join=join, pool=pool, rdns=args.get("rdns"), skip_nodes=skipped)
-
-
-def _join_problems(join: object) -> Iterator[Problem]:
-    if isinstance(join, Mapping):
-        yield from missing_arguments(join, JoinArgs, prefix="join.")
-        if "talosconfig" in join:
-            for key in ("control_planes", "kubeconfig"):
-                if key not in join:
-                    yield Problem(f"join.{key}", "the argument", "is missing", "set it")
-    elif not isinstance(join, pulumi.Output | Awaitable):
-        reason = "is missing" if join is None else "is not a mapping or an output"
-        fix = "pass the `join` of a cluster, or a ControlPlane as control_plane"
-        yield Problem("join", "the argument", reason, fix)

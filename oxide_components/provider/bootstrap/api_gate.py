@@ -16,7 +16,6 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import startup_obstacle
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
-from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
@@ -138,9 +137,7 @@ def loss_refusal(props: ApiGateProps) -> str | None:
         project = Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT)
         servers = project.servers()
         restore = restore_number(servers, props.restores, props.refreshed_restores)
-        # Standalone components have no uid, and `oxide reconnect` cannot serve them.
-        can_reconnect = any(LABEL_UID in server.labels for server in servers)
-        if restore is None or restore == props.refreshed_restores or not can_reconnect:
+        if restore is None or restore == props.refreshed_restores:
             return None
         lost = lost_objects(project, api, servers, restore)
     except OxideError as error:

@@ -15,7 +15,6 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from string import digits
 from typing import Any, Final, NamedTuple
 
 import pulumi
@@ -225,8 +224,7 @@ def try_types(props: ServerTypesProps, *, must_deliver: bool) -> dict[PlannedNod
 
 
 def _require_image(props: ServerTypesProps) -> None:
-    if props.image_id is None or props.image_id.strip(digits):
-        # A standalone component may give the image's name.
+    if props.image_id is None:
         return
     images = Project.of(props.run, props.cluster_name).client.images
     with explained(f"image of pool {props.pool}"):

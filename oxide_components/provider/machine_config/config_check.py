@@ -1,4 +1,4 @@
-"""Validate the machine configs of control planes and pools that are declared without `Cluster`."""
+"""Validate the machine configs of joining pools, and of composed clusters that have Outputs."""
 
 from collections.abc import Iterable
 from contextlib import suppress

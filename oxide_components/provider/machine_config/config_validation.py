@@ -83,7 +83,7 @@ class ValidatedProps(HistoryProps):
     contract: str = ""
     is_restore: bool | None = None
     choices: Mapping[str, bool] | None = None
-    """See `settings.safe_defaults`. None if `node_profiles` already reflect the defaults."""
+    """See `settings.safe_defaults`. None for a joining pool."""
     safe_defaults: Sequence[str] | None = None
     """The settings whose safe default applies to this cluster. None in a state before 0.15."""
     unmet_needs: Secret = ""
@@ -130,7 +130,7 @@ def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
 
 def with_default_encryption(news: _P) -> _P:
     """Add the encryption of the system disk to the profiles, if the cluster has it by default."""
-    is_unset = news.choices is not None and ENCRYPTED_DISKS not in news.choices
+    is_unset = ENCRYPTED_DISKS not in (news.choices or {})
     is_default = ENCRYPTED_DISKS in (news.safe_defaults or ())
     if not (is_unset and is_default and news.node_profiles and is_known(news.node_profiles)):
         return news

@@ -58,23 +58,6 @@ class NodeInfo(TypedDict):
     """The node's desired machine config (secret)."""
 
 
-class RosterNode(TypedDict):
-    """
-    One desired node of a cluster, as an input for `Roster`, the resource that lists all nodes.
-    """
-
-    name: pulumi.Input[str]
-    """Server name."""
-    role: str
-    """Either `control-plane` or `worker`."""
-    pool: str
-    """Name of the pool."""
-    index: int
-    """Position in the pool, starting at 1. The highest index is removed first."""
-    location: pulumi.Input[str]
-    """Hetzner location."""
-
-
 def node_table(nodes: Sequence[NodeInfo]) -> list[dict[str, pulumi.Input[str]]]:
     """Return the name, role, pool and IP addresses of every node, for a stack output."""
     return [

@@ -26,12 +26,9 @@ from .hetzner_labels import hetzner_label_problems
 from .machine_config_patches import user_patch_problems
 
 
-def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> WorkerPoolConfig:
+def read_pool(name: str, args: Mapping[str, Any]) -> WorkerPoolConfig:
     """
     Parse and validate the arguments of a `WorkerPool`, with snake_case or camelCase keys.
-
-    `join` has the `JoinArgs` of the cluster that the pool joins. Values in it that are Pulumi
-    outputs are not checked.
 
     Raises one ConfigError that lists all problems.
     """
@@ -42,7 +39,7 @@ def read_pool(name: str, args: Mapping[str, Any], join: Mapping[str, Any]) -> Wo
         reader = Reader(["configPatches", *secret], from_stack=False)
         reader.had_outputs = had_outputs
         pool = reader.record("", {"name": name, **from_program(title, values)}, WorkerPoolConfig)
-        reader.add_all(_joining_problems(pool, join))
+        reader.add_all(_joining_problems(pool))
         # The Pulumi state is not available here, so assume that the pool exists already. Problems
         # of level `ONLY_NEW` are then not errors.
         refuse(title, reader.problems(may_exist=True)[0])
@@ -81,18 +78,11 @@ def read_skipped(
     return names
 
 
-def _joining_problems(pool: WorkerPoolConfig, join: Mapping[str, Any]) -> Iterator[Problem]:
+def _joining_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
     yield from _pool_problems("", pool, taken=())
     yield from _fallback_problems(pool)
     patches: Sequence[str] = known(lambda: pool.config_patches, ())
     yield from user_patch_problems("configPatches", patches, "", own={"machine.type": "worker"})
-    if join.get("public", True) is True and join.get("firewall_ids") in (None, [], ()):
-        reason = "leaves every port of the public servers open to the internet"
-        fix = (
-            "pass the ID of a firewall; to leave the servers open on purpose, use a firewall "
-            "that allows all traffic"
-        )
-        yield Problem("join.firewallIds", "[]", reason, fix)
     if pool.given("autoscale"):
         fix = "give the pool a count, or put it into the cluster's workerPools"
         yield Problem("autoscale", "a mapping", "is supported only in a cluster's workerPools", fix)
