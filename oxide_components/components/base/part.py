@@ -32,29 +32,31 @@ class Part(pulumi.ComponentResource):
     _is_protected = False
 
     def __init__(
-        self, name: str, opts: pulumi.ResourceOptions | None, spec: Mapping[str, Any] | None = None
+        self, name: str, opts: pulumi.ResourceOptions | None, spec: Mapping[str, Any]
     ) -> None:
-        """`spec` is None for a standalone component."""
-        load_provider_modules()
         # The attribute is private, because `pulumi.export` of a component shows its public
         # attributes, and the arguments can contain credentials.
-        self._spec: Mapping[str, Any] | None = _copied(spec)
+        self._spec: Mapping[str, Any] = _copied(spec)
+        own = pulumi.ResourceOptions.merge(opts, labelled(self._uid, lambda: self._labels))
+        own = with_update_warnings(own)
+        # Apply `depends_on` only to the children. A `WorkerPool` that itself waited for its
+        # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
+        # the pool's machine configs.
+        own.depends_on = None
+        self._register(name, own)
+        self._options = opts
+        self._attached = at_program_end(
+            self._require_cluster, or_when=self._is_attached, timeout=_LONGEST_AWAIT
+        )
+
+    def _register(self, name: str, opts: pulumi.ResourceOptions | None) -> None:
+        """Register the component. A `WorkerPool` with `join` has no spec, and calls only this."""
+        load_provider_modules()
         self._options = opts
         self._identity: ClusterIdentity | None = None
         self._labels: pulumi.Input[Mapping[str, str]] = {}
-        if spec is not None:
-            opts = pulumi.ResourceOptions.merge(opts, labelled(self._uid, lambda: self._labels))
-            opts = with_update_warnings(opts)
-            # Apply `depends_on` only to the children. A `WorkerPool` that itself waited for its
-            # `ControlPlane` would deadlock, because the control plane's `Roster` resource waits for
-            # the pool's machine configs.
-            opts.depends_on = None
         super().__init__(self._type_token, name, {}, opts)
         warn_of_ignored_options(self, opts)
-        if spec is not None:
-            self._attached = at_program_end(
-                self._require_cluster, or_when=self._is_attached, timeout=_LONGEST_AWAIT
-            )
 
     @classmethod
     def of_cluster(cls, name: str, opts: pulumi.ResourceOptions) -> Self:
@@ -64,8 +66,8 @@ class Part(pulumi.ComponentResource):
         return part
 
     @property
-    def spec(self) -> Mapping[str, Any] | None:
-        """The component's arguments if it is part of a cluster. None for a standalone component."""
+    def spec(self) -> Mapping[str, Any]:
+        """The component's arguments."""
         return self._spec
 
     @property
@@ -156,7 +158,7 @@ class Part(pulumi.ComponentResource):
             for kind in type(self).__mro__:
                 if issubclass(kind, Part) and kind is not Part:
                     hints |= inspect.get_annotations(kind)
-            if name not in hints or self.spec is None or self.identity:
+            if name not in hints or self.identity:
                 raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}")
             if get_origin(hints[name]) is not pulumi.Output:
                 raise pulumi.RunError(
