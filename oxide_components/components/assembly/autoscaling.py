@@ -11,7 +11,7 @@ from oxide_components.components.addons.autoscaler import NodeGroup, autoscaler
 from oxide_components.components.addons.credentials import fingerprint
 from oxide_components.components.addons.objects import options_after
 from oxide_components.components.servers.image_selection import NO_IMAGE, image_for
-from oxide_components.components.servers.join import JoinArgs
+from oxide_components.components.servers.join import WorkerArgs
 from oxide_components.components.servers.nodes import machine_configuration
 from oxide_components.components.servers.workers import worker_facts, worker_patches
 from oxide_components.engine.component import apply_all, none_if_unknown, with_run_error
@@ -35,7 +35,7 @@ from .resource_args import pausing_setting, with_all_patches
 
 
 def declare_autoscaled_pools(
-    cluster: Assembly, join: JoinArgs, after: Sequence[pulumi.Resource]
+    cluster: Assembly, join: WorkerArgs, after: Sequence[pulumi.Resource]
 ) -> list[pulumi.Resource]:
     """
     Declare the cluster autoscaler and its pools, if the cluster has autoscaled pools. Return the
@@ -108,7 +108,7 @@ def _obstacle(config: ClusterConfig, group: NodeGroup) -> pulumi.Input[str]:
     return pulumi.Output.unsecret(obstacle.apply(lambda text: text or ""))
 
 
-def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: JoinArgs) -> NodeGroup:
+def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: WorkerArgs) -> NodeGroup:
     """Return the autoscaler's node group for a pool."""
     config = cluster.config
     group = naming.node_group(config.cluster_name, pool.name)

@@ -16,7 +16,7 @@ from oxide_components.components.image import Image
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.components.network import Network
 from oxide_components.components.servers.image_selection import Images
-from oxide_components.components.servers.join import JoinArgs
+from oxide_components.components.servers.join import WorkerArgs
 from oxide_components.components.talos_secrets import TalosSecrets
 from oxide_components.components.worker_pool import WorkerPool
 from oxide_components.engine.scope import Scope
@@ -67,7 +67,7 @@ class Assembly:
     images: pulumi.Input[Images] = field(init=False)
     shared: ClusterArgs = field(init=False)
     """The values for all machine configs, including the secrets."""
-    join: JoinArgs = field(init=False)
+    join: WorkerArgs = field(init=False)
     """`shared`, and what else a worker needs."""
     in_cluster: pulumi.ResourceOptions = field(init=False)
     """The options for Kubernetes objects, with the cluster's provider."""
