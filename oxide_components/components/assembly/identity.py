@@ -1,5 +1,6 @@
 """Declares the resources that validate a cluster's settings before anything else is changed."""
 
+from dataclasses import replace
 from typing import Any
 
 import pulumi
@@ -43,15 +44,15 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
         check = plane.provider_guard.refuse_rotation(plane, config.cluster_name, generation)
         checked: pulumi.Output[Any] = pulumi.Output.from_input(check)
         options = options.merge(pulumi.ResourceOptions(depends_on=[checked]))
-    args: Any = {
-        **resource_args.identity(config, profiles),
-        "pools_so_far": cluster.pools_so_far,
-        "history": "" if _has_own_check(cluster) else first_history(config),
-        "unmet_needs": "" if _has_own_check(cluster) else unmet_needs(config),
-        "is_restore": _is_restore(config),
-        "choices": choices(config),
-    }
-    return ClusterIdentity(scope.name("identity"), args, options)
+    props = replace(
+        resource_args.identity(config, profiles),
+        pools_so_far=cast_input(cluster.pools_so_far),
+        history="" if _has_own_check(cluster) else cast_input(first_history(config)),
+        unmet_needs="" if _has_own_check(cluster) else cast_input(unmet_needs(config)),
+        is_restore=_is_restore(config),
+        choices=choices(config),
+    )
+    return ClusterIdentity(scope.name("identity"), props, options)
 
 
 def declare_settings_check(cluster: Assembly) -> pulumi.Resource:

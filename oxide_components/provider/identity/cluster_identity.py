@@ -1,15 +1,13 @@
 """The `ClusterIdentity` resource, which stores a cluster's immutable settings and versions."""
 
 import secrets
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import NotRequired
 
 import pulumi
 
 from oxide_components.clients.hetzner.api import client
 from oxide_components.clients.talos.talosctl import client_problem
-from oxide_components.common.facts.addressing import Ranges
 from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
@@ -18,12 +16,9 @@ from oxide_components.common.facts.versions import (
 )
 from oxide_components.common.mocked import required
 from oxide_components.common.process.progress import log_info, log_warning
-from oxide_components.engine.argument_keys import key_problems
-from oxide_components.engine.component import unknown_if_skipped, with_run_error
+from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import load
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import refuse
 from oxide_components.provider.hetzner.image_builder import remove_snapshots
 from oxide_components.provider.hetzner.ownership import stack_label_in
 from oxide_components.provider.hetzner.project import Project
@@ -55,67 +50,6 @@ from .refusals import (
 )
 from .taken_names import other_stack_warning, taken_refusal
 from .temporary_address import detection_refusal, temporary_cidrs
-
-
-class ClusterIdentityArgs(Ranges):
-    """
-    The arguments of `ClusterIdentity`. Their values must be known in a preview, which compares them
-    with the state.
-    """
-
-    cluster_name: str
-    """Name of the cluster."""
-    network_cidr: str
-    """CIDR of the Hetzner network."""
-    network_zone: str
-    """Hetzner network zone of all nodes."""
-    routing_mode: NotRequired[str]
-    """Cilium's routing mode: `tunnel` or `native`. Default: `tunnel`."""
-    access: NotRequired[str]
-    """Whether the control planes' IP addresses are `public` or `private`. Default: `public`."""
-    worker_access: NotRequired[str]
-    """Whether the workers' IP addresses are `public` or `private`. Default: `public`."""
-    network_id: NotRequired[int]
-    """ID of an existing network that the cluster uses. Default: 0, for a new network."""
-    talos_version: NotRequired[str]
-    """Talos version of the nodes. Default: the version in the state, or Oxide's default."""
-    kubernetes_version: NotRequired[str]
-    """Kubernetes version. Default: the version in the state, or Oxide's default."""
-    cilium_version: NotRequired[str]
-    """Cilium version. Default: the version in the state, or Oxide's default."""
-    untested_versions: NotRequired[bool]
-    """
-    Whether to allow versions that are one minor release newer than the newest ones that Oxide was
-    tested with. Default: false.
-    """
-    detect_admin_cidrs: NotRequired[bool]
-    """Whether to detect the operator's public IP address and store it. Default: false."""
-    allows_current: NotRequired[bool]
-    """
-    Whether the setting `adminCidrs` has the entry `current`. That entry stands for the IP address
-    of the machine that runs Pulumi. Default: false.
-    """
-    generation: NotRequired[int | None]
-    """
-    The setting `credentials.generation`, which is raised to rotate the CAs. Set it only if it is
-    above 1. Default: None.
-    """
-    secrets_file: NotRequired[str | None]
-    """Path of the file from which the cluster's secrets are imported. Default: none."""
-    fixed_addresses: NotRequired[Mapping[str, str]]
-    """
-    Private IP address of each control plane and the API load balancer, by name. Default: none.
-    """
-    gateway_api: NotRequired[pulumi.Input[str]]
-    """
-    Source from which the Gateway API CRDs are loaded. The preview checks that it is available.
-    Default: none.
-    """
-    node_profiles: NotRequired[str]
-    """
-    The config patches and firewall rules of each pool, serialized by `packed_profiles`. They are
-    validated before anything is changed. Default: none.
-    """
 
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
@@ -226,9 +160,6 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     """
     Stores a cluster's immutable settings and desired versions in the Pulumi state, and rejects
     changes of the immutable settings.
-
-    A `Cluster` declares this resource for you, and so does a `CiliumRelease` with the argument
-    `control_plane`. Declare it yourself only if your program has neither.
     """
 
     contract: pulumi.Output[str]
@@ -257,12 +188,9 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     """Random ID of the cluster. All of the cluster's resources at Hetzner have it as a label."""
 
     def __init__(
-        self, name: str, args: ClusterIdentityArgs, opts: pulumi.ResourceOptions | None = None
+        self, name: str, props: IdentityProps, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        internal = ("pools_so_far", "history", "unmet_needs", "is_restore", "choices")
-        public = {key: value for key, value in args.items() if key not in internal}
-        with_run_error(refuse)(f"ClusterIdentity {name}", key_problems(public, ClusterIdentityArgs))
-        super().__init__(name, load(IdentityProps, args), opts)
+        super().__init__(name, props, opts)
         unknown_if_skipped(self, *ClusterIdentity.__annotations__)
         self.uid = required(self.uid, "outputs for a ClusterIdentity", self.contract)
 
