@@ -71,8 +71,8 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
     cluster = recorded_cluster(pulumi)
     if not can_compare(cluster):
         raise OxideError(
-            "the stack has only a worker pool or standalone components, so Oxide cannot tell which "
-            "volumes are the cluster's. Run this command in the stack of the whole cluster"
+            "the stack does not have a whole cluster, so Oxide cannot tell which volumes are the "
+            "cluster's. Run this command in the stack of the whole cluster"
         )
     api = KubernetesApi(cluster.outputs["kubeconfig"], 3 * THOROUGH_TIMEOUT)
     comparison = _checked_comparison(cluster, api, request)

@@ -141,7 +141,7 @@ class Comparison:
 
 
 def can_compare(cluster: RecordedCluster) -> bool:
-    """Return False if the stack has only a worker pool or standalone components."""
+    """Return False if the stack has no whole cluster, for example only a worker pool."""
     return bool(cluster.inputs("CloudCleanup"))
 
 

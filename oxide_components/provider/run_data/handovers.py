@@ -28,7 +28,7 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 | recorded_id      | `Node.delete`, and a     | The object is searched by its name and labels.   |
 |                  | server's `Deletion`      |                                                  |
 
-A standalone `WorkerPool` has its own `Roster`, which adds the pool's nodes to the facts. A new
+A `WorkerPool` with `join` has its own `Roster`, which adds the pool's nodes to the facts. A new
 `Roster` records that no nodes stay. `oxide replace` runs no resource: it records the uid from the
 state, and an empty `staying`, so that it waits for no unregistered node.
 """

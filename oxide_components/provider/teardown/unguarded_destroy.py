@@ -1,8 +1,8 @@
 """
 Checks for missing objects in a destroy that does not start with a `DestroyGuard`.
 
-The state has no guard after a failed first update or a partial destroy, and with standalone
-components. Such a destroy stops at the first of Oxide's resources instead.
+The state has no guard after a failed first update or a partial destroy, and in a stack of
+joining pools. Such a destroy stops at the first of Oxide's resources instead.
 """
 
 import threading

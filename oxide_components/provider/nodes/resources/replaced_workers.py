@@ -27,7 +27,7 @@ class ReplacedWorkersProps(DrainInputs):
     nodes: Sequence[PlannedNode] = ()
     """The old workers to remove: the `superseded` output of `Roster`."""
     pool: Sequence[PlannedNode] = ()
-    """All workers of a standalone `WorkerPool`. Deleting this resource removes them."""
+    """All workers of a joining `WorkerPool`. Deleting this resource removes them."""
 
 
 class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):

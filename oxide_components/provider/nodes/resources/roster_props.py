@@ -15,14 +15,14 @@ from oxide_components.provider.nodes.inputs import ChangeInputs
 
 @record
 class RosterProps(ChangeInputs):
-    """The desired nodes of a cluster, or of a standalone `WorkerPool`."""
+    """The desired nodes of a cluster, or of a joining `WorkerPool`."""
 
     nodes: Sequence[PlannedNode] = ()
     """All nodes of all pools."""
     taken_pools: Sequence[str] = ()
-    """For a standalone pool: the names of the cluster's own pools, which it must not reuse."""
+    """For a joining pool: the names of the cluster's own pools, which it must not reuse."""
     subnet_id: str | None = None
-    """For a standalone pool: the workers' subnet, to check that the pool's token can access it."""
+    """For a joining pool: the workers' subnet, to check that the pool's token can access it."""
     autoscaled_pools: Sequence[str] = ()
     pools_so_far: Sequence[str] | None = None
     """The declared pools of a composed cluster, if its program may declare more. Otherwise None."""

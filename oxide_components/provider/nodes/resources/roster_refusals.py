@@ -19,7 +19,7 @@ _MOST_AT_ONCE = 2
 
 
 def taken_refusal(news: RosterProps) -> str | None:
-    """Reject a standalone `WorkerPool` that has the name of one of the cluster's own pools."""
+    """Reject a joining `WorkerPool` that has the name of one of the cluster's own pools."""
     taken_pools = news.taken_pools if is_known(news.taken_pools) else ()
     if not (duplicates := sorted({node.pool for node in news.planned}.intersection(taken_pools))):
         return None
@@ -194,7 +194,7 @@ def protection_refusal(olds: RosterProps, news: RosterProps) -> str | None:
 
 
 def project_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Reject a standalone `WorkerPool` whose token cannot access the cluster's network."""
+    """Reject a joining `WorkerPool` whose token cannot access the cluster's network."""
     if not (news.subnet_id and is_known(news.subnet_id) and new_nodes(olds, news)):
         return None
     network_id = int(news.subnet_id.partition("-")[0])
