@@ -6,7 +6,7 @@ config = pulumi.Config()
 network = oxide.Network("network", {"cidr": "10.0.0.0/21", "pod_cidr": config.get("podCidr")})
 firewall = oxide.Firewall("firewall", {"admin_cidrs": config.get_object("adminCidrs")})
 image = oxide.Image("image", {"talos_version": config.get("talosVersion")})
-secrets = oxide.TalosSecrets("secrets", {})
+secrets = oxide.TalosSecrets("secrets")
 plane = oxide.ControlPlane(
     "cp",
     {
