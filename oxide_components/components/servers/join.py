@@ -113,14 +113,14 @@ def separate_fields(title: str, join: pulumi.Input[JoinArgs]) -> JoinArgs:
         return join
 
     def complete(values: Any) -> Any:
-        if problem := join_problem(values):
-            raise pulumi.RunError(problem.text(title))
-        if paths := values.get(_UNKNOWN_SETTINGS):
+        if isinstance(values, Mapping) and (paths := values.get(_UNKNOWN_SETTINGS)):
             raise pulumi.RunError(
                 f"{title}:join: the Output lacks the cluster's {listed(paths)}, because the "
                 "cluster's last update skipped a resource; run `pulumi up` without --target in "
                 "the cluster's stack"
             )
+        if problem := join_problem(values):
+            raise pulumi.RunError(problem.text(title))
         return values
 
     given: pulumi.Output[Any] = pulumi.Output.from_input(join)
