@@ -4,12 +4,12 @@ from collections.abc import Sequence
 
 import pulumi
 
+from oxide_components.components.joined.updates import ends_of_pools
 from oxide_components.components.machine_config.patch_preview import preview_patches
 from oxide_components.components.rolling_update import DeferredConfigs, declare_node_updates
 from oxide_components.components.servers.control_planes import PlannedControlPlanes
 from oxide_components.components.servers.join import WorkerArgs
 from oxide_components.components.servers.workers import PlannedPool
-from oxide_components.components.standalone.updates import ends_of_pools
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.settings.cluster_config import ClusterConfig
 

@@ -14,8 +14,8 @@ from oxide_components.components.base.part import Part
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.firewall import Firewall
 from oxide_components.components.image import Image
+from oxide_components.components.joined.worker_pool import ONLY_WITH_JOIN
 from oxide_components.components.network import Network
-from oxide_components.components.standalone.worker_pool import ONLY_WITH_JOIN
 from oxide_components.components.talos_secrets import TalosSecrets
 from oxide_components.engine.argument_keys import unknown_arguments
 from oxide_components.errors import ConfigError, Problem
