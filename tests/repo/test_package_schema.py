@@ -2,7 +2,7 @@
 
 import json
 
-from oxide_components import WorkerPoolArgs
+from oxide_components import WorkerPoolSpec
 from oxide_components.settings.schema.declaration import key_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 from scripts.package_schema import GOLDEN, SCHEMA, without_texts
@@ -20,7 +20,7 @@ def test_the_schema_has_every_cluster_setting_and_worker_pool_argument() -> None
     pool = set(resources["oxide:index:WorkerPool"]["inputProperties"])
     # Other languages have only the form with `join`.
     composed = {"autoscale", "controlPlane"}
-    assert pool == {key_of(name) for name in WorkerPoolArgs.__annotations__} - composed
+    assert pool == {key_of(name) for name in WorkerPoolSpec.__annotations__} - composed
 
 
 def test_the_schema_defines_exactly_the_types_it_references() -> None:

@@ -11,7 +11,6 @@ import pulumi_hcloud
 import pytest
 
 import oxide_components
-from oxide_components import CiliumModes, cilium_values
 
 HINTS = {"Output": pulumi.Output, "T": Any, "T_co": Any, "hcloud": pulumi_hcloud}
 
@@ -53,13 +52,6 @@ def test_no_exported_name_is_a_module_of_the_package() -> None:
     assert oxide_components.__all__ == sorted(oxide_components.__all__)
 
 
-def test_cilium_values_works_without_a_stack() -> None:
-    values = cilium_values(
-        control_plane_count=1,
-        worker_count=0,
-        network_cidr="10.0.0.0/21",
-        pod_cidr="10.0.16.0/20",
-        modes=CiliumModes(),
-    )
-
-    assert values["ipv4NativeRoutingCIDR"] == "10.0.16.0/20"
+def test_only_join_has_a_type_that_is_called_args() -> None:
+    """An editor offers such a name first, instead of the component's `...Spec`."""
+    assert [name for name in oxide_components.__all__ if name.endswith("Args")] == ["JoinArgs"]

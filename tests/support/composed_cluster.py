@@ -9,18 +9,18 @@ ADMINS = ["203.0.113.7/32"]
 
 def declare_control_plane(name: str = "c", **specs: Any) -> oxide.ControlPlane:
     """Name the components as a `Cluster` with this name does."""
-    parts: Any = {
-        "network": oxide.Network(f"{name}-network", specs.get("network", {})),
-        "firewall": oxide.Firewall(
-            f"{name}-firewall", {"admin_cidrs": ADMINS, **specs.get("firewall", {})}
-        ),
-        "image": oxide.Image(specs.get("image_name", f"{name}-image"), specs.get("image", {})),
-        "secrets": oxide.TalosSecrets(f"{name}-secrets", specs.get("secrets", {})),
-        "cluster_name": name,
-        "count": 1,
+    firewall = {"admin_cidrs": ADMINS, **specs.get("firewall", {})}
+    defaults = {
+        "network": lambda: oxide.Network(f"{name}-network", specs.get("network")),
+        "firewall": lambda: oxide.Firewall(f"{name}-firewall", firewall),
+        "image": lambda: oxide.Image(specs.get("image_name", f"{name}-image"), specs.get("image")),
+        "secrets": lambda: oxide.TalosSecrets(f"{name}-secrets", specs.get("secrets")),
     }
+    given = specs.get("plane", {})
+    parts = {key: declare() for key, declare in defaults.items() if key not in given}
+    args: Any = {**parts, "cluster_name": name, "count": 1, **given}
     return oxide.ControlPlane(
-        f"{name}-cp", parts | specs.get("plane", {}), specs.get("plane_options")
+        f"{name}-cp", args, specs.get("plane_options"), protect=specs.get("protect", False)
     )
 
 

@@ -12,10 +12,10 @@ import pytest
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components import ClusterArgs, JoinArgs
+from oxide_components import JoinArgs
 from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster, set_date
 from tests.support.fakes.nodes.running_cluster import RunningCluster
-from tests.support.recording import CLIENT_CONFIGURATION, FACTS, JOIN, skip_hetzner_checks, snake
+from tests.support.recording import JOIN, skip_hetzner_checks
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -27,21 +27,9 @@ def _shared_s3_models() -> Iterator[None]:
 
 
 @pytest.fixture
-def cluster_args() -> ClusterArgs:
-    """Facts of a cluster with three control planes."""
-    return cast(ClusterArgs, dict(FACTS))
-
-
-@pytest.fixture
 def join() -> JoinArgs:
-    """The join data that a `Cluster` passes to its own pools. It has no talosconfig."""
-    return cast(JoinArgs, {key: value for key, value in JOIN.items() if key != "talosconfig"})
-
-
-@pytest.fixture
-def client_configuration() -> dict[str, str]:
-    """Talos client credentials."""
-    return snake(CLIENT_CONFIGURATION)
+    """The output `join` of a cluster."""
+    return cast(JoinArgs, dict(JOIN))
 
 
 @pytest.fixture

@@ -131,9 +131,7 @@ def test_a_pool_with_join_shows_no_secret(
     has_talosctl: bool,
 ) -> None:
     stack = new_stack(f"quiet-pool-{has_talosctl}".lower())
-    join = {
-        key: value for key, value in JOIN.items() if key not in ("talosconfig", "machine_secrets")
-    }
+    join = {**JOIN, "control_planes": [], "machine_secrets": None}
     (stack.project / "__main__.py").write_text(POOL.format(join=join))
     stack.ok("config", "set", "--secret", "mine:patch", TYPO)
     if not has_talosctl:

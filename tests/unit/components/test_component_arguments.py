@@ -1,26 +1,20 @@
 """Arguments that a component rejects up front, because a mistake would cause silent damage."""
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any
 
 import pulumi
 import pytest
 
-from oxide_components import (
-    ClusterArgs,
-    ControlPlane,
-    ExtraRule,
-    Firewall,
-    JoinArgs,
-    OxideError,
-    WorkerPool,
-)
-from oxide_components.components.arguments.firewall_args import finished_rules
+from oxide_components import JoinArgs, WorkerPool, testing
+from tests.support.composed_cluster import compose
+from tests.support.failed_program import program_failure
 from tests.support.recording import JOIN, prepare, record
 
-FIREWALL = {"cluster_name": "demo", "admin_cidrs": ["203.0.113.7/32"]}
-PUBLIC_TALOS_RULE = ExtraRule(protocol="tcp", port="50000", source_cidrs=("0.0.0.0/0",))
-STANDALONE = {"client_configuration": {}, "image_id": "4711", "subnet_id": "1-10.0.0.0/24"}
+pytestmark = pytest.mark.usefixtures("offline")
+
+PUBLIC_TALOS_RULE = {"protocol": "tcp", "port": "50000", "source_cidrs": ["0.0.0.0/0"]}
 POOL = {"name": "db", "count": 2, "server_type": "cx33"}
 
 
@@ -36,49 +30,63 @@ def _refusal(component: Callable[..., object], args: Any) -> list[str]:
     return problems
 
 
+def _composed_refusal(**specs: Any) -> list[str]:
+    (_, *problems), created = program_failure(lambda: compose(**specs))
+    assert created == []
+    return problems
+
+
 @pytest.mark.parametrize(
-    ("overrides", "problem"),
+    ("specs", "problem"),
     [
         (
-            {"extra_rules": [PUBLIC_TALOS_RULE]},
-            "firewall.rules[0]: 50000 opens port 50000, the Talos API, to the whole internet",
+            {"firewall": {"extra_rules": [PUBLIC_TALOS_RULE]}},
+            "extra_rules[0]: 50000 opens port 50000, the Talos API, to the whole internet",
         ),
         (
-            {"worker_ingress_ports": [50000]},
+            {"firewall": {"worker_ingress_ports": [50000]}},
             "worker_ingress_ports[0]: 50000 opens port 50000, the Talos API, to the whole internet",
         ),
         (
-            {"control_plane_ingress_ports": [443, 10250]},
-            "control_plane_ingress_ports[1]: 10250 opens port 10250, the kubelet, to the whole internet",
+            {"firewall": {"worker_ingress_ports": [443, 10250]}, "pools": {}},
+            "worker_ingress_ports[1]: 10250 opens port 10250, the kubelet, to the whole internet",
         ),
     ],
 )
 def test_opening_the_talos_api_or_kubelet_to_the_internet_is_rejected(
-    overrides: dict[str, Any], problem: str
+    specs: dict[str, Any], problem: str
 ) -> None:
-    (message,) = _refusal(Firewall, {**FIREWALL, **overrides})
+    (message,) = _composed_refusal(**specs)
 
-    assert message.startswith(f"Firewall one:{problem}")
+    assert message.startswith(f"Firewall c-firewall:{problem}")
 
 
 def test_allow_public_api_permits_a_rule_for_the_whole_internet() -> None:
-    args: Any = {**FIREWALL, "extra_rules": [PUBLIC_TALOS_RULE], "allow_public_api": True}
+    args = {"extra_rules": [PUBLIC_TALOS_RULE], "allow_public_api": True}
 
-    assert len(record(lambda: Firewall("one", args)).children_of("one")) == 2
+    assert len(record(lambda: compose(firewall=args)).children_of("c-firewall")) == 2
 
 
-def test_admin_cidrs_are_validated_once_they_are_resolved() -> None:
-    args: Any = FIREWALL
-    public_args: Any = {**FIREWALL, "allow_public_api": True}
+@pytest.mark.parametrize(
+    ("recorded", "allow_public", "problem"),
+    [
+        (["203.0.113.7/32"], False, None),
+        (["0.0.0.0/0"], True, None),
+        # The list may be empty in the preview of a new cluster.
+        ([], False, None),
+        (["203.0.113.7/24"], False, r"Firewall:admin_cidrs\[0\]: 203.* has host bits set"),
+        (["0.0.0.0/0"], False, r"Firewall:admin_cidrs: 0.* set .*allow"),
+    ],
+)
+def test_detected_admin_cidrs_are_validated_once_they_are_resolved(
+    recorded: list[str], allow_public: bool, problem: str | None
+) -> None:
+    mocks = testing.Mocks({"oxide:index:ClusterIdentity": {"admin_cidrs": recorded}})
+    args = {"admin_cidrs": None, "allow_public_api": allow_public}
 
-    assert len(finished_rules("worker", args, ["203.0.113.7/32"])) == 3
-    assert len(finished_rules("worker", public_args, ["0.0.0.0/0"])) == 3
-    # The list may be empty in the preview of a new cluster.
-    assert len(finished_rules("worker", args, [])) == 3
-    with pytest.raises(OxideError, match=r"Firewall:admin_cidrs\[0\]: 203.* has host bits set"):
-        finished_rules("worker", args, ["203.0.113.7/24"])
-    with pytest.raises(OxideError, match=r"Firewall:admin_cidrs: 0.* set api.allowPublic"):
-        finished_rules("worker", args, ["0.0.0.0/0"])
+    with pytest.raises(pulumi.RunError, match=problem) if problem else nullcontext():
+        stack = testing.run(lambda: compose(firewall=args), mocks=mocks)
+        assert len(stack.named("c-firewall-worker").inputs["rules"]) == 3
 
 
 @pytest.mark.parametrize(
@@ -124,62 +132,33 @@ def test_a_pool_with_join_skips_nodes(wrap: Any) -> None:
     assert [step.inputs["skip_nodes"] for step in steps] == [["demo-db-2"]] * 3
 
 
-def test_public_workers_without_a_firewall_are_rejected(join: JoinArgs) -> None:
-    (message,) = _refusal(WorkerPool, {**POOL, "join": {**join, "firewall_ids": []}})
+def test_an_even_control_plane_count_and_a_missing_route_are_rejected() -> None:
+    plane = {"count": 2, "firewall": None}
 
-    assert message == (
-        "WorkerPool one:join.firewall_ids: [] leaves every port of the public servers open to the internet; pass the ID of a firewall; "
-        "to leave the servers open on purpose, use a firewall that allows all traffic"
-    )
+    even, no_route = _composed_refusal(plane=plane, network={"public_nodes": "none"})
 
-
-def test_private_workers_need_no_firewall(join: JoinArgs) -> None:
-    args: Any = {**POOL, "join": {**join, "firewall_ids": [], "public": False}}
-
-    assert record(lambda: WorkerPool("one", args)).children_of("one")
-
-
-def test_an_even_control_plane_count_and_a_missing_route_are_rejected(
-    cluster_args: ClusterArgs, client_configuration: dict[str, str]
-) -> None:
-    facts = {**cluster_args, "control_plane_addresses": ["10.0.0.11", "10.0.0.12"]}
-    args = {"cluster": facts, "client_configuration": client_configuration, "public": False}
-
-    *missing, even, no_route = _refusal(ControlPlane, args)
-    assert [line.split(":")[1] for line in missing] == [
-        *("firewall_ids", "image_id", "location", "server_type", "subnet_id")
-    ]
-    assert even.startswith("ControlPlane one:control_plane_addresses: 2 is even")
-    assert no_route.startswith(
-        "ControlPlane one:public: false leaves nodes without a default route"
-    )
+    assert even.startswith("ControlPlane c-cp:count: 2 is even")
+    assert no_route.startswith("Network c-network:public_nodes: none")
 
 
 @pytest.mark.parametrize(
-    ("component", "args", "reason"),
+    ("args", "reason"),
     [
-        (Firewall, {**FIREWALL, "worker_ingress_ports": [65536]}, "is not a valid port"),
-        (
-            Firewall,
-            {
-                **FIREWALL,
-                "extra_rules": [ExtraRule(protocol="tcp", port="22", source_cidrs=("office",))],
-            },
-            "is not a valid CIDR",
-        ),
-        (ControlPlane, {**STANDALONE, "cluster": "demo"}, "is not a mapping"),
-        (
-            ControlPlane,
-            {**STANDALONE, "cluster": {"control_plane_addresses": "10.0.0.11"}},
-            "is not a list",
-        ),
-        (
-            WorkerPool,
-            {**POOL, "join": {"talosconfig": "x"}},
-            "join.kubeconfig: the argument is missing",
-        ),
-        (WorkerPool, {"join": JOIN, "autoscale": {"min": 0, "max": 2}}, "only in a cluster's"),
+        ({"worker_ingress_ports": [65536]}, "65536 is not a port"),
+        ({"extra_rules": [{**PUBLIC_TALOS_RULE, "source_cidrs": ["office"]}]}, "office is not a"),
     ],
 )
-def test_a_malformed_argument_declares_nothing(component, args, reason):
-    assert reason in "\n".join(_refusal(component, args))
+def test_a_malformed_firewall_argument_creates_nothing(args, reason):
+    assert reason in "\n".join(_composed_refusal(firewall=args))
+
+
+@pytest.mark.parametrize(
+    ("args", "reason"),
+    [
+        ({**POOL, "join": "demo"}, "join: the argument is not a mapping or an output"),
+        ({**POOL, "join": {**JOIN, "kubeconfig": None}}, "join: the argument lacks kubeconfig"),
+        ({"join": JOIN, "autoscale": {"min": 0, "max": 2}}, "only in a cluster's"),
+    ],
+)
+def test_a_malformed_pool_argument_declares_nothing(args, reason):
+    assert reason in "\n".join(_refusal(WorkerPool, args))

@@ -3,44 +3,33 @@
 from dataclasses import replace
 from typing import Any
 
-import pulumi
 import pytest
 import yaml
 
-from oxide_components import Cluster, ClusterArgs, ClusterConfig, ControlPlane, ControlPlaneArgs
-from tests.support.recording import Recorder, _ProviderMocks, record, resolve
+from oxide_components import Cluster, ClusterConfig
+from tests.support.composed_cluster import compose
+from tests.support.recording import _ProviderMocks, record, resolve
 
 SERVER = "hcloud:index/server:Server"
 PRIMARY_IP = "hcloud:index/primaryIp:PrimaryIp"
 OWN = "oxide:index:"
 
 
+pytestmark = pytest.mark.usefixtures("offline")
+
+
 class _Built:
-    recorder: Recorder
-    control_plane: ControlPlane
+    def __init__(self, **args: Any) -> None:
+        def build() -> None:
+            plane = {"count": 3, "deletion_protection": False, **args}
+            self.control_plane = compose("demo", plane=plane, pools={}, protect=True)
+
+        self.recorder = record(build)
 
 
 @pytest.fixture
-def built(cluster_args: ClusterArgs, client_configuration: dict[str, str]) -> _Built:
-    result = _Built()
-
-    def build() -> None:
-        result.control_plane = ControlPlane(
-            "cp",
-            ControlPlaneArgs(
-                cluster=cluster_args,
-                server_type="cx33",
-                location="nbg1",
-                image_id="4711",
-                subnet_id="1-10.0.0.0/24",
-                firewall_ids=[78],
-                client_configuration=client_configuration,
-            ),
-            protect=True,
-        )
-
-    result.recorder = record(build)
-    return result
+def built() -> _Built:
+    return _Built()
 
 
 def test_a_control_plane_declares_exactly_the_expected_resources(built: _Built) -> None:
@@ -49,52 +38,34 @@ def test_a_control_plane_declares_exactly_the_expected_resources(built: _Built) 
     )
 
     assert sorted((resource.type, resource.name) for resource in children) == sorted(
-        [("hcloud:index/placementGroup:PlacementGroup", "cp-group-1")]
-        + [(SERVER, f"cp-{index}") for index in (1, 2, 3)]
-        + [(PRIMARY_IP, f"cp-{index}-ipv4") for index in (1, 2, 3)]
-        + [(f"{OWN}Deletion", f"cp-{name}-deletion") for name in (1, 2, 3, "group-1")]
-        + [(f"{OWN}Bootstrap", "cp-bootstrap"), (f"{OWN}ApiGate", "cp-api")]
-        + [(f"{OWN}Roster", "cp-roster"), (f"{OWN}ConfigCheck", "cp-config-check")]
-        + [("talos:cluster/kubeconfig:Kubeconfig", "cp-kubeconfig")]
-        + [(f"{OWN}RunningKubernetes", "cp-running-kubernetes")]
+        [("hcloud:index/placementGroup:PlacementGroup", "demo-cp-group-1")]
+        + [(SERVER, f"demo-cp-{index}") for index in (1, 2, 3)]
+        + [(PRIMARY_IP, f"demo-cp-{index}-ipv4") for index in (1, 2, 3)]
+        + [(f"{OWN}Deletion", f"demo-cp-{name}-deletion") for name in (1, 2, 3, "group-1")]
+        + [(f"{OWN}Bootstrap", "demo-cp-bootstrap"), (f"{OWN}ApiGate", "demo-cp-api")]
+        + [(f"{OWN}Roster", "demo-cp-roster")]
+        + [("talos:cluster/kubeconfig:Kubeconfig", "demo-cp-kubeconfig")]
+        + [(f"{OWN}RunningKubernetes", "demo-cp-running-kubernetes")]
     )
 
 
 def test_control_planes_keep_fixed_private_and_public_addresses(built: _Built) -> None:
+    subnet = built.recorder.named("demo-network-control")
     for index in (1, 2, 3):
-        server = built.recorder.named(f"cp-{index}", SERVER)
-        primary_ip = built.recorder.named(f"cp-{index}-ipv4")
+        server = built.recorder.named(f"demo-cp-{index}", SERVER)
+        primary_ip = built.recorder.named(f"demo-cp-{index}-ipv4")
 
-        assert server.inputs["networks"] == [
-            {"subnetId": "1-10.0.0.0/24", "ip": f"10.0.0.{10 + index}"}
-        ]
+        assert server.inputs["networks"] == [{"subnetId": subnet.id, "ip": f"10.0.0.{10 + index}"}]
         assert primary_ip.inputs["autoDelete"] is False
-        assert f"cp-{index}-ipv4" in server.dependencies
+        assert f"demo-cp-{index}-ipv4" in server.dependencies
 
 
-def test_control_planes_and_their_ips_get_locations_round_robin(
-    cluster_args: ClusterArgs, client_configuration: dict[str, str]
-) -> None:
-    def build() -> None:
-        ControlPlane(
-            "cp",
-            ControlPlaneArgs(
-                cluster=cluster_args,
-                server_type="cx33",
-                location="nbg1",
-                locations=["hel1", "fsn1"],
-                image_id="4711",
-                subnet_id="1-10.0.0.0/24",
-                firewall_ids=[78],
-                client_configuration=client_configuration,
-            ),
-        )
-
-    recorder = record(build)
-    nodes = recorder.named("cp-roster").inputs["nodes"]
+def test_control_planes_and_their_ips_get_locations_round_robin() -> None:
+    recorder = _Built(locations=["hel1", "fsn1"]).recorder
+    nodes = recorder.named("demo-cp-roster").inputs["nodes"]
     for index, location in ((1, "hel1"), (2, "fsn1"), (3, "hel1")):
-        server = recorder.named(f"cp-{index}", SERVER)
-        address = recorder.named(f"cp-{index}-ipv4")
+        server = recorder.named(f"demo-cp-{index}", SERVER)
+        address = recorder.named(f"demo-cp-{index}-ipv4")
         assert server.inputs["location"] == address.inputs["location"] == location
         assert "location" in server.ignore_changes
         assert "location" in address.ignore_changes
@@ -108,38 +79,38 @@ def test_only_the_first_primary_ip_is_protected(built: _Built) -> None:
 
     # Resources that a scale-down deletes must not be protected. A protected server also could not
     # be replaced when it breaks; unsafe replacements are rejected elsewhere.
-    assert protected == ["cp-1-ipv4"]
+    assert protected == ["demo-cp-1-ipv4"]
 
 
 def test_every_server_waits_for_the_roster_which_waits_for_the_configs(built: _Built) -> None:
-    roster = built.recorder.named("cp-roster")
+    roster = built.recorder.named("demo-cp-roster")
     order = built.recorder.registrations.index
 
-    for name in ("cp-1", "cp-2", "cp-3"):
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         # A server and its `NodeConfig` have the same name.
         server = built.recorder.named(name, SERVER)
         config = built.recorder.named(name, "oxide:index:NodeConfig")
         assert roster.dependencies.count(name) == 1
-        assert "cp-roster" in server.dependencies
+        assert "demo-cp-roster" in server.dependencies
         assert order(config) < order(roster) < order(server)
 
 
 def test_the_bootstrap_lists_every_control_plane_and_waits_for_its_server(built: _Built) -> None:
-    bootstrap = built.recorder.named("cp-bootstrap")
+    bootstrap = built.recorder.named("demo-cp-bootstrap")
 
     assert [node["name"] for node in bootstrap.inputs["control_planes"]] == [
         "demo-cp-1",
         "demo-cp-2",
         "demo-cp-3",
     ]
-    assert {"cp-1", "cp-2", "cp-3"} <= set(bootstrap.dependencies)
+    assert {"demo-cp-1", "demo-cp-2", "demo-cp-3"} <= set(bootstrap.dependencies)
     assert "talosconfig" in bootstrap.secret_inputs
 
 
 def test_the_api_gate_and_the_kubeconfig_wait_for_the_bootstrap(built: _Built) -> None:
-    assert "cp-bootstrap" in built.recorder.named("cp-kubeconfig").dependencies
-    assert "cp-kubeconfig" in built.recorder.named("cp-api").dependencies
-    assert "kubeconfig" in built.recorder.named("cp-api").secret_inputs
+    assert "demo-cp-bootstrap" in built.recorder.named("demo-cp-kubeconfig").dependencies
+    assert "demo-cp-kubeconfig" in built.recorder.named("demo-cp-api").dependencies
+    assert "kubeconfig" in built.recorder.named("demo-cp-api").secret_inputs
 
 
 def test_credentials_are_secret_and_name_public_addresses(built: _Built) -> None:
@@ -173,30 +144,10 @@ def test_every_machine_config_is_generated_with_the_same_endpoint_and_contract(
     assert all("k8sAggregator" in call["machineSecrets"]["certs"] for call in calls)
 
 
-def test_the_endpoint_for_users_is_the_public_hostname_where_one_is_set(
-    cluster_args: ClusterArgs, client_configuration: dict[str, str]
-) -> None:
-    cluster_args["api_hostname"] = "api.example.com"
-    endpoints: list[pulumi.Output[str]] = []
+def test_the_endpoint_for_users_is_the_public_hostname_where_one_is_set() -> None:
+    plane = _Built(api_hostname="api.example.com").control_plane
 
-    def build() -> None:
-        endpoints.append(
-            ControlPlane(
-                "cp",
-                ControlPlaneArgs(
-                    cluster=cluster_args,
-                    server_type="cx33",
-                    location="nbg1",
-                    image_id="4711",
-                    subnet_id="1-10.0.0.0/24",
-                    firewall_ids=[78],
-                    client_configuration=client_configuration,
-                ),
-            ).endpoint
-        )
-
-    record(build)
-    assert resolve(endpoints[0])[0] == "https://api.example.com:6443"
+    assert resolve(plane.endpoint)[0] == "https://api.example.com:6443"
 
 
 @pytest.mark.parametrize(
@@ -213,7 +164,7 @@ def test_a_server_with_an_unconfirmed_network_is_looked_up_at_hetzner(
 
     def create_unattached(mocks: _ProviderMocks, args: Any) -> tuple[str, dict[str, Any]]:
         id_, outputs = create(mocks, args)
-        if (args.typ, args.name) == (SERVER, "cp-2"):
+        if (args.typ, args.name) == (SERVER, "demo-cp-2"):
             outputs["networks"][0]["macAddress"] = ""
         return id_, outputs
 
@@ -226,7 +177,7 @@ def test_a_server_with_an_unconfirmed_network_is_looked_up_at_hetzner(
     monkeypatch.setattr(_ProviderMocks, "call", look_up)
     built = request.getfixturevalue("built")
 
-    assert built.recorder.named("cp-bootstrap").inputs["outside"] == outside
+    assert built.recorder.named("demo-cp-bootstrap").inputs["outside"] == outside
 
 
 def test_only_an_unassigned_primary_ip_moves_to_a_new_location() -> None:

@@ -1,35 +1,28 @@
 """The resources that Network, Firewall, TalosSecrets and CiliumRelease declare."""
 
+from pathlib import Path
+from typing import Any
+
 import pulumi
+import pulumi_hcloud as hcloud
 import pytest
 
-from oxide_components import (
-    CiliumRelease,
-    CiliumReleaseArgs,
-    ExtraRule,
-    Firewall,
-    FirewallArgs,
-    Network,
-    NetworkArgs,
-    TalosSecrets,
-    TalosSecretsArgs,
-)
+import oxide_components as oxide
+from oxide_components import testing
+from tests.support.composed_cluster import compose
+from tests.support.etcd_files import SNAPSHOT
+from tests.support.failed_program import program_failure
 from tests.support.recording import Recorder, record, resolve
+
+pytestmark = pytest.mark.usefixtures("offline")
+
+RELEASE = "kubernetes:helm.sh/v3:Release"
+UNPROTECTED = {"deletion_protection": False}
 
 
 def test_a_network_is_protected_and_its_two_subnets_are_not() -> None:
     recorder = record(
-        lambda: Network(
-            "net",
-            NetworkArgs(
-                cluster_name="demo",
-                cidr="10.0.0.0/21",
-                control_subnet_cidr="10.0.0.0/24",
-                worker_subnet_cidr="10.0.1.0/24",
-                network_zone="eu-central",
-            ),
-            protect=True,
-        )
+        lambda: compose(plane={**UNPROTECTED, "network": oxide.Network("net", protect=True)})
     )
 
     assert recorder.children_of("net") == [
@@ -42,9 +35,8 @@ def test_a_network_is_protected_and_its_two_subnets_are_not() -> None:
     assert recorder.named("net-worker").inputs["ipRange"] == "10.0.1.0/24"
 
 
-def _firewalls(**more: object) -> Recorder:
-    args = FirewallArgs(cluster_name="demo", admin_cidrs=["203.0.113.7/32"])
-    return record(lambda: Firewall("fw", {**args, **more}))  # type: ignore[typeddict-item]
+def _firewalls(**args: Any) -> Recorder:
+    return record(lambda: compose(firewall=args))
 
 
 def _open_ports(recorder: Recorder, name: str) -> dict[str, list[str]]:
@@ -54,108 +46,118 @@ def _open_ports(recorder: Recorder, name: str) -> dict[str, list[str]]:
 def test_the_apis_are_open_to_administrators_only() -> None:
     recorder = _firewalls()
 
-    assert recorder.children_of("fw") == [
-        ("hcloud:index/firewall:Firewall", "fw-control-plane"),
-        ("hcloud:index/firewall:Firewall", "fw-worker"),
+    assert recorder.children_of("c-firewall") == [
+        ("hcloud:index/firewall:Firewall", "c-firewall-control-plane"),
+        ("hcloud:index/firewall:Firewall", "c-firewall-worker"),
     ]
-    assert _open_ports(recorder, "fw-control-plane") == {
+    assert _open_ports(recorder, "c-firewall-control-plane") == {
         "50000": ["203.0.113.7/32"],
         "6443": ["203.0.113.7/32"],
     }
-    worker = _open_ports(recorder, "fw-worker")
+    worker = _open_ports(recorder, "c-firewall-worker")
     assert worker["50000"] == ["203.0.113.7/32"]
     assert worker.keys() == {"50000", "80", "443"}
 
 
 def test_schedulable_control_planes_open_the_ingress_ports() -> None:
-    opened = _open_ports(_firewalls(control_plane_ingress_ports=[443]), "fw-control-plane")
+    opened = _open_ports(record(lambda: compose(pools={})), "c-firewall-control-plane")
 
     assert opened["443"] == ["0.0.0.0/0", "::/0"]
 
 
-def test_a_firewall_without_a_cluster_warns_of_risky_rules(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
-    _firewalls(
-        admin_cidrs=["0.0.0.0/1"],
-        extra_rules=[
-            ExtraRule(protocol="udp", port="any", source_cidrs=("0.0.0.0/0",)),
-            ExtraRule(direction="out", protocol="tcp", port="443", destination_cidrs=("::/0",)),
-        ],
-    )
+def test_a_firewall_warns_of_a_wide_admin_cidr(caplog: pytest.LogCaptureFixture) -> None:
+    _firewalls(admin_cidrs=["0.0.0.0/1"])
 
-    for risk in ("a large part of the internet", "opens UDP port 8472", "drops tcp 4460"):
-        assert caplog.text.count(risk) == 1
+    assert caplog.text.count("a large part of the internet") == 1
+
+
+def test_a_new_firewall_rejects_risky_rules() -> None:
+    rules = [
+        {"protocol": "udp", "port": "any", "source_cidrs": ["0.0.0.0/0"]},
+        {"direction": "out", "protocol": "tcp", "port": "443", "destination_cidrs": ["::/0"]},
+    ]
+
+    (_, tunnel, time_sync), _ = program_failure(lambda: compose(firewall={"extra_rules": rules}))
+
+    assert "opens UDP port 8472" in tunnel
+    assert "drops tcp 4460" in time_sync
 
 
 def test_extra_firewall_rules_apply_to_their_role() -> None:
     recorder = _firewalls(
         extra_rules=[
-            ExtraRule(
-                role="worker",
-                direction="in",
-                protocol="udp",
-                port="8000-8100",
-                source_cidrs=("2001:db8::/32", "203.0.113.7"),
-            ),
-            ExtraRule(
-                role="all", direction="out", protocol="icmp", destination_cidrs=("0.0.0.0/0",)
+            {
+                "role": "worker",
+                "direction": "in",
+                "protocol": "udp",
+                "port": "8000-8100",
+                "source_cidrs": ["2001:db8::/32", "203.0.113.7"],
+            },
+            {"role": "all", "protocol": "icmp", "source_cidrs": ["0.0.0.0/0"]},
+            *(
+                {
+                    "direction": "out",
+                    "protocol": protocol,
+                    "port": "any",
+                    "destination_cidrs": ["0.0.0.0/0"],
+                }
+                for protocol in ("tcp", "udp")
             ),
         ]
     )
 
-    def extra(name: str) -> list[object]:
-        return list(recorder.named(name).inputs["rules"][-2:])
-
-    inbound, outbound = extra("fw-worker")
-    assert inbound == {
+    worker, control_plane = (
+        recorder.named(f"c-firewall-{role}").inputs["rules"] for role in ("worker", "control-plane")
+    )
+    of_workers = {
         "direction": "in",
         "protocol": "udp",
         "port": "8000-8100",
         "sourceIps": ["203.0.113.7/32", "2001:db8::/32"],
     }
-    assert outbound == {"direction": "out", "protocol": "icmp", "destinationIps": ["0.0.0.0/0"]}
-    assert extra("fw-control-plane")[-1] == outbound
-    assert inbound not in extra("fw-control-plane")
+    of_all = [
+        {"direction": "in", "protocol": "icmp", "sourceIps": ["0.0.0.0/0"]},
+        {"direction": "out", "protocol": "tcp", "port": "any", "destinationIps": ["0.0.0.0/0"]},
+        {"direction": "out", "protocol": "udp", "port": "any", "destinationIps": ["0.0.0.0/0"]},
+    ]
+    assert [rule for rule in (of_workers, *of_all) if rule not in worker] == []
+    assert [rule for rule in of_all if rule not in control_plane] == []
+    assert of_workers not in control_plane
 
 
 def test_talos_secrets_are_secret_and_ignore_version_changes() -> None:
-    components: list[TalosSecrets] = []
-    recorder = record(
-        lambda: components.append(TalosSecrets("s", TalosSecretsArgs(config_contract="v1.13")))
-    )
-    secrets = recorder.named("s", "talos:machine/secrets:Secrets")
+    planes: list[oxide.ControlPlane] = []
+    recorder = record(lambda: planes.append(compose()))
+    component = planes[0].spec["secrets"]
+    secrets = recorder.named("c-secrets", "talos:machine/secrets:Secrets")
 
-    assert recorder.children_of("s") == [("talos:machine/secrets:Secrets", "s")]
+    assert recorder.children_of("c-secrets") == [("talos:machine/secrets:Secrets", "c-secrets")]
     assert secrets.ignore_changes == ["talosVersion"]
-    assert resolve(components[0].machine_secrets)[1]
-    assert resolve(components[0].client_configuration)[1]
+    assert resolve(component.machine_secrets)[1]
+    assert resolve(component.client_configuration)[1]
 
 
-def test_cilium_is_one_release_and_the_policy_waits_for_it() -> None:
-    recorder = record(
-        lambda: CiliumRelease(
-            "cilium",
-            CiliumReleaseArgs(version="1.19.6", values={"a": 1}, chart="./chart"),
-        )
-    )
-    release = recorder.named("cilium", "kubernetes:helm.sh/v3:Release")
-    policy = recorder.named("cilium-metadata-policy")
+def test_cilium_is_one_release_and_the_policy_waits_for_its_pods() -> None:
+    recorder = record(lambda: compose(cilium={"chart": "oci://example.com/cilium"}))
+    release = recorder.named("c-cilium", RELEASE)
+    policy = recorder.named("c-cilium-metadata-policy")
 
-    assert len(recorder.children_of("cilium")) == 2
+    assert len(recorder.children_of("c-cilium")) == 2
     assert release.inputs["name"] == "cilium"
     assert release.inputs["namespace"] == "kube-system"
     assert release.inputs["atomic"] is False
-    assert release.inputs["skipAwait"] is False
+    assert release.inputs["skipAwait"] is True
     assert "repositoryOpts" not in release.inputs
-    assert policy.dependencies == ["cilium"]
+    assert "c-cp-cilium-rollout" in policy.dependencies
 
 
 @pytest.mark.parametrize("restored", [True, False])
-def test_helm_takes_ownership_of_cilium_only_in_a_restored_cluster(*, restored: bool) -> None:
-    args = CiliumReleaseArgs(version="1.19.6", values={}, take_ownership=restored)
-    recorder = record(lambda: CiliumRelease("cilium", args))
-    release = recorder.named("cilium", "kubernetes:helm.sh/v3:Release")
+def test_helm_takes_ownership_of_cilium_only_in_a_restored_cluster(
+    tmp_path: Path, *, restored: bool
+) -> None:
+    (snapshot := tmp_path / "etcd.db").write_bytes(SNAPSHOT)
+    backup = {"restore_from": str(snapshot)} if restored else {}
+    release = testing.run(lambda: compose(plane={"backup": backup})).named("c-cilium", RELEASE)
 
     assert release.inputs.get("takeOwnership", False) is restored
     # No release changes when the snapshot's setting is removed.
@@ -163,23 +165,29 @@ def test_helm_takes_ownership_of_cilium_only_in_a_restored_cluster(*, restored: 
 
 
 def test_secret_values_of_cilium_stay_secret() -> None:
-    recorder = record(
-        lambda: CiliumRelease(
-            "cilium",
-            CiliumReleaseArgs(version="1.19.6", values=pulumi.Output.secret({"token": "planted"})),
-        )
-    )
+    def program() -> None:
+        compose(cilium={"values": pulumi.Output.secret({"podLabels": {"token": "planted"}})})
 
-    assert "values" in recorder.named("cilium", "kubernetes:helm.sh/v3:Release").secret_inputs
+    assert "values" in record(program).named("c-cilium", RELEASE).secret_inputs
 
 
 def test_children_inherit_the_depends_on_of_their_component() -> None:
-    def build() -> None:
-        first = TalosSecrets("first", TalosSecretsArgs(config_contract="v1.13"))
-        Firewall(
-            "fw",
-            FirewallArgs(cluster_name="demo", admin_cidrs=["203.0.113.7/32"]),
-            pulumi.ResourceOptions(depends_on=[first]),
-        )
+    def program() -> None:
+        first = hcloud.Volume("first", size=10)
+        firewall = oxide.Firewall("fw", opts=pulumi.ResourceOptions(depends_on=[first]))
+        compose(plane={"firewall": firewall})
 
-    assert "first" in record(build).named("fw-worker").dependencies
+    assert "first" in record(program).named("fw-worker").dependencies
+
+
+def test_components_whose_arguments_are_all_optional_need_none() -> None:
+    def program() -> None:
+        parts = {
+            "network": oxide.Network("network"),
+            "firewall": oxide.Firewall("firewall"),
+            "image": oxide.Image("image"),
+            "secrets": oxide.TalosSecrets("secrets"),
+        }
+        compose(plane=parts)
+
+    assert len(record(program).of_type("hcloud:index/server:Server")) == 2

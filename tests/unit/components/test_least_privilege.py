@@ -2,9 +2,9 @@
 
 import pytest
 import yaml
+from oxide_components.components.arguments.firewall_args import finished_rules
 
 from oxide_components import Cluster
-from oxide_components.components.arguments.firewall_args import finished_rules
 from oxide_components.errors import ConfigError
 from oxide_components.provider.addons.metadata_policy import metadata_rules
 from tests.support.output_arguments import wrapped_arguments

@@ -39,27 +39,10 @@ def _joined(name: str, **options: Any) -> None:
     oxide.WorkerPool(name, {"join": join, "count": 1}, pulumi.ResourceOptions(**options))
 
 
-def _secrets(name: str, **options: Any) -> None:
-    oxide.TalosSecrets(name, {"config_contract": "v1.13"}, pulumi.ResourceOptions(**options))
-
-
-def _balancer(name: str, **options: Any) -> None:
-    args = {
-        "cluster_name": "c",
-        "location": "nbg1",
-        "subnet_id": "1-10.0.0.0/24",
-        "private_address": "10.0.0.5",
-        "public": False,
-    }
-    oxide.ApiLoadBalancer(name, args, pulumi.ResourceOptions(**options))
-
-
 COMPONENTS = {
     **dict.fromkeys(PARTS, _composed),
     "whole": _cluster,
     "joined": _joined,
-    "standalone": _secrets,
-    "balancer": _balancer,
 }
 each_component = pytest.mark.parametrize(("name", "declare"), COMPONENTS.items(), ids=COMPONENTS)
 
@@ -121,6 +104,6 @@ def test_each_ignored_resource_option_is_named_in_a_warning(
     logged: list[str] = []
     monkeypatch.setattr(pulumi.log, "warn", lambda text, *_: logged.append(text))
 
-    record(lambda: _secrets("secrets", **option))
+    record(lambda: _composed("secrets", **option))
 
-    assert [text.split()[5] for text in logged] == list(option)
+    assert [text.split()[5] for text in logged if "resource option" in text] == list(option)

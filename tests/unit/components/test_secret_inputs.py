@@ -7,13 +7,14 @@ import pytest
 from google.protobuf.json_format import MessageToDict
 from pulumi.runtime import rpc
 
-from oxide_components import CiliumRelease, Cluster, ControlPlane
+from oxide_components import Cluster, WorkerPool
 from oxide_components.common.facts.naming import TYPE_WORKER_POOL
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.programs import languages
 from oxide_components.provider.machine_config.config_validation import unpacked_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
+from tests.support.composed_cluster import compose
 from tests.support.recording import Recorder, record, resolve
 from tests.support.stack_values import raw
 
@@ -112,30 +113,24 @@ def test_the_keys_that_providers_return_are_secret_wherever_they_are_stored():
         assert is_secret, name
 
 
-def test_a_repository_with_a_login_is_a_secret_input_of_a_standalone_release():
-    args = {"version": "1.19.6", "values": {}, "repository": "https://me:zqlogin@example.com"}
+@pytest.mark.usefixtures("no_hetzner")
+def test_a_repository_with_a_login_is_a_secret_input_of_a_composed_release():
+    cilium = {"repository": "https://me:zqlogin@example.com"}
 
-    recorder = record(lambda: CiliumRelease("x", args))
+    recorder = record(lambda: compose(cilium=cilium))
 
     (release,) = recorder.of_type("kubernetes:helm.sh/v3:Release")
     assert "repositoryOpts" in release.secret_inputs
 
 
-def test_the_patches_of_a_standalone_component_are_validated_as_secrets(
-    cluster_args, client_configuration
-):
+def test_the_patches_of_a_pool_with_join_are_validated_as_secrets(join):
     args = {
-        "cluster": {**cluster_args, "config_patches": [_patch("zqall")]},
+        "join": {**join, "config_patches": [_patch("zqall")]},
         "config_patches": [_patch("zqown")],
-        "client_configuration": client_configuration,
-        "server_type": "cx33",
-        "location": "nbg1",
-        "image_id": "4711",
-        "subnet_id": "1-10.0.0.0/24",
-        "firewall_ids": [78],
+        "count": 1,
     }
 
-    check = record(lambda: ControlPlane("cp", args)).named("cp-config-check")
+    check = record(lambda: WorkerPool("db", args)).named("db-config-check")
 
     (profile,) = unpacked_profiles(check.inputs["node_profiles"])
     assert [patch.is_secret for patch in profile.patches if "zq" in patch.text] == [True, True]

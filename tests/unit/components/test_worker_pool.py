@@ -3,19 +3,24 @@
 import pulumi
 import pytest
 
-from oxide_components import JoinArgs, WorkerPool, WorkerPoolArgs
+from oxide_components import JoinArgs, WorkerPool, WorkerPoolSpec
 from oxide_components.settings.schema.settings import Settings
 from tests.support.recording import Recorder, record
 
 SERVER = "hcloud:index/server:Server"
 GROUP = "hcloud:index/placementGroup:PlacementGroup"
+OF_EVERY_POOL = [
+    ("oxide:index:ReplacedWorkers", "db-replaced-workers"),
+    ("oxide:index:Roster", "db-roster"),
+    ("oxide:index:RunningKubernetes", "db-running-kubernetes"),
+]
 
 
 def _pool(join: JoinArgs, count: int) -> Recorder:
     return record(
         lambda: WorkerPool(
             "db",
-            WorkerPoolArgs(
+            WorkerPoolSpec(
                 join=join,
                 count=count,
                 server_type="cx33",
@@ -31,11 +36,16 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
 
     assert recorder.children_of("db") == sorted(
         [
+            *OF_EVERY_POOL,
             (GROUP, "db-group-1"),
             (GROUP, "db-group-2"),
             ("oxide:index:ConfigCheck", "db-config-check"),
         ]
-        + [(SERVER, f"db-{index}") for index in range(1, 12)]
+        + [
+            (kind, f"db-{index}")
+            for kind in (SERVER, "oxide:index:Node", "oxide:index:NodeConfig")
+            for index in range(1, 12)
+        ]
         + [
             ("oxide:index:Deletion", f"db-{name}-deletion")
             for name in (*range(1, 12), "group-1", "group-2")
@@ -45,20 +55,20 @@ def test_a_pool_has_one_server_per_worker_and_one_group_per_ten(join: JoinArgs) 
     assert set(groups) == {"demo-db-1", "demo-db-2"}
     first = recorder.named("db-1", SERVER)
     eleventh = recorder.named("db-11", SERVER)
-    assert first.dependencies == ["db-config-check", "db-group-1"]
-    assert eleventh.dependencies == ["db-config-check", "db-group-2"]
+    assert first.dependencies == ["db-config-check", "db-group-1", "db-roster"]
+    assert eleventh.dependencies == ["db-config-check", "db-group-2", "db-roster"]
 
 
 def test_a_pool_without_one_worker_keeps_the_names_of_the_others(join: JoinArgs) -> None:
-    args = WorkerPoolArgs(join=join, count=3, without=[2])
+    args = WorkerPoolSpec(join=join, count=3, without=[2])
     recorder = record(lambda: WorkerPool("db", args))
 
     servers = {server.name: server.inputs["name"] for server in recorder.of_type(SERVER)}
     assert servers == {"db-1": "demo-db-1", "db-3": "demo-db-3"}
 
 
-def test_an_empty_pool_declares_no_resources(join: JoinArgs) -> None:
-    assert _pool(join, 0).children_of("db") == []
+def test_an_empty_pool_declares_only_what_removes_its_former_workers(join: JoinArgs) -> None:
+    assert _pool(join, 0).children_of("db") == OF_EVERY_POOL
 
 
 def test_growing_a_pool_changes_no_worker_that_exists(join: JoinArgs) -> None:
@@ -122,7 +132,7 @@ def test_user_data_of_a_worker_is_secret(join: JoinArgs) -> None:
 
 
 def test_a_pool_with_fallback_types_chooses_between_them(join: JoinArgs) -> None:
-    args = WorkerPoolArgs(join=join, count=3, without=[2], fallback_server_types=["cpx32"])
+    args = WorkerPoolSpec(join=join, count=3, without=[2], fallback_server_types=["cpx32"])
     pools: list[WorkerPool] = []
     choice = record(lambda: pools.append(WorkerPool("db", args))).named("db-types").inputs
 
@@ -132,7 +142,7 @@ def test_a_pool_with_fallback_types_chooses_between_them(join: JoinArgs) -> None
 
 
 def test_a_fallback_type_of_another_architecture_is_rejected(join: JoinArgs) -> None:
-    args = WorkerPoolArgs(join=join, count=1, fallback_server_types=["cax21"])
+    args = WorkerPoolSpec(join=join, count=1, fallback_server_types=["cax21"])
 
     with pytest.raises(pulumi.RunError, match="cax21 is an arm type and cannot replace cx33"):
         record(lambda: WorkerPool("db", args))

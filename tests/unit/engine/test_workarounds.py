@@ -46,7 +46,7 @@ def test_a_refusal_that_cannot_be_reworded_still_stops_the_update(monkeypatch):
     monkeypatch.setattr(cluster_identity, "client_problem", lambda _: None)
     monkeypatch.setattr(cluster_identity, "config_refusals", lambda *_: [])
     monkeypatch.delenv("HCLOUD_TOKEN")
-    engine = Engine(oxide.ClusterIdentity, project="shop")
+    engine = Engine(cluster_identity.ClusterIdentity, project="shop")
     engine.up(inputs)
     renamed = {**inputs, "cluster_name": "other"}
     with pytest.raises(FailedError, match="shop:clusterName"):

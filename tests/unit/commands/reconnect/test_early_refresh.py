@@ -162,15 +162,6 @@ def test_the_stop_lets_an_update_repair_the_api_and_returns_with_it(demo, shop, 
     assert STOP in updates.refusal(refresh=False)
 
 
-def test_standalone_components_are_not_sent_to_a_command_that_refuses_them(shop, updates):
-    shop.volume()
-    server = shop.server("demo-cp-1")
-    del server.labels[LABEL_UID]
-    server.update(labels=server.labels)
-
-    assert updates.refusal() == ""
-
-
 def test_a_failed_listing_does_not_count_as_nothing_lost(demo, updates):
     demo.fault(kind="error", method="GET", path="/volumes", status=404, code="not_found", count=0)
 

@@ -11,10 +11,10 @@ import pytest
 
 from oxide_components.components.addons import helm_release
 from oxide_components.components.addons.helm_release import _refuse_new_weaknesses
-from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
+from tests.support.composed_cluster import compose
 from tests.support.fakes.kubernetes.helm_storage import SECRETS, Storage
-from tests.support.recording import record, resolve
+from tests.support.recording import record, resolve, skip_hetzner_checks
 
 AUDITED: dict[str, Any] = {"policyAuditMode": True}
 
@@ -55,16 +55,16 @@ def _run_upgrade_hook(monkeypatch: pytest.MonkeyPatch, storage: Storage) -> None
     hooks = {}
 
     class Hook(pulumi.ResourceHook):
-        def __init__(self, name: str, run: Any) -> None:
-            super().__init__(name, run)
+        def __init__(self, name: str, run: Any, *options: Any) -> None:
+            super().__init__(name, run, *options)
             hooks[name] = run
 
     monkeypatch.setattr(pulumi, "ResourceHook", Hook)
     monkeypatch.setattr(helm_release, "KubernetesApi", lambda *_, **__: storage.client())
     monkeypatch.setattr(helm_release, "end_orphans", lambda: None)
-    args: CiliumReleaseArgs = {"version": "1.19.6", "values": {}, "kubeconfig": "kubeconfig"}
-    record(lambda: CiliumRelease("x", args))
-    resolve(pulumi.Output.from_input(hooks["x-before-upgrade"](None)))
+    skip_hetzner_checks(monkeypatch)
+    record(lambda: compose(pools={}))
+    resolve(pulumi.Output.from_input(hooks["c-cilium-before-upgrade"](None)))
 
 
 def test_hubble_secrets_get_helm_ownership_and_the_keep_policy(

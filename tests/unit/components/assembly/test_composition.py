@@ -23,13 +23,9 @@ from tests.support import recording
 from tests.support.composed_cluster import ADMINS, compose, declare_control_plane
 from tests.support.failed_program import program_failure
 from tests.support.recording import (
-    CLIENT_CONFIGURATION,
-    FACTS,
-    JOIN,
     Recorder,
     record,
     resolve,
-    snake,
 )
 
 pytestmark = pytest.mark.usefixtures("offline")
@@ -160,7 +156,6 @@ def test_one_message_names_the_problems_of_all_components() -> None:
         ({"plane": {"backup": 3}, "secrets": {"secrets_file": "x"}}, "c-cp:backup: 3 "),
         ({"plane": {"rollout": {"workers_generation": 2}}}, "set generation in the WorkerPool"),
         ({"plane": {"backup": {"secrets_file": "x"}}}, "set secrets_file in the TalosSecrets"),
-        ({"secrets": {"config_contract": "v1.13"}}, "secrets: the argument is a standalone"),
         ({"plane": {"talos": {"extensions": []}}}, "pass it to the Image as extensions"),
         ({"plane": {"api": {"allow_public": True}}}, "pass it to the Firewall as allow_public_api"),
         ({"plane": {"api": "public"}}, "c-cp:api: the argument is not a plain mapping"),
@@ -202,32 +197,21 @@ def test_an_invalid_component_argument_is_rejected(specs: dict[str, Any], proble
             {"network": {"cluster_name": "c", "pod_cidr": "10.8.0.0/16"}},
             "Network c-network:cluster_name: .* ControlPlane$",
         ),
-        ({"firewall": {"cluster_name": "c"}}, r".* remove cluster_name \(an .* ControlPlane\)"),
+        ({"firewall": {"cluster_name": "c"}}, "Firewall c-firewall:cluster_name: .* remove it"),
         (
             {"secrets": {"cluster_name": "c"}},
             "TalosSecrets c-secrets:cluster_name: .* ControlPlane$",
         ),
-        ({"plane": {"subnet_id": "1"}}, "ControlPlane c-cp:subnet_id: .* standalone"),
-        ({"cilium": {"kubeconfig": "x"}}, "CiliumRelease c-cilium:kubeconfig: .* standalone"),
+        ({"plane": {"subnet_id": "1"}}, "ControlPlane c-cp:subnet_id: .* does not exist"),
+        ({"cilium": {"kubeconfig": "x"}}, "CiliumRelease c-cilium:kubeconfig: .* does not exist"),
     ],
 )
-def test_a_key_of_the_standalone_form_is_one_problem(specs: dict[str, Any], problem: str) -> None:
+def test_a_key_that_the_component_does_not_have_is_one_problem(
+    specs: dict[str, Any], problem: str
+) -> None:
     (_, line), _ = program_failure(lambda: compose(**specs))
 
     assert re.match(problem, line), line
-
-
-def test_a_key_of_the_composed_form_is_one_problem() -> None:
-    subnets = {"control_subnet_cidr": "10.0.0.0/24", "worker_subnet_cidr": "10.0.1.0/24"}
-    args: Any = {
-        "cluster_name": "c",
-        "cidr": "10.0.0.0/21",
-        "network_zone": "eu-central",
-        **subnets,
-    }
-    (_, line), _ = program_failure(lambda: oxide.Network("n", {**args, "ipv6": False}))
-
-    assert line.startswith("Network n:ipv6: the argument is not supported by a standalone")
 
 
 def test_talos_and_api_can_be_nested() -> None:
@@ -432,15 +416,9 @@ def test_options_in_place_of_the_arguments_are_rejected(name: str) -> None:
 @pytest.mark.parametrize(
     ("component", "args", "problems"),
     [
-        (oxide.Network, {"cluster_name": "c", "network_zone": "z", "cdir": "10.0.0.0/8"}, 4),
-        (oxide.Firewall, {"cluster_name": "c", "admin_cidrs": [], "extra_rules": [{"port": 1}]}, 1),
-        (oxide.TalosSecrets, {"config_contract": "v1.13", "file": "x"}, 1),
-        (oxide.ControlPlane, {"cluster": {**FACTS, "name": None}, "subnet_id": "1"}, 6),
         (oxide.WorkerPool, {"cout": 1}, 2),
-        (oxide.WorkerPool, {"join": {"name": "c"}, "count": -1}, 16),
-        (oxide.CiliumRelease, {"hubble": "ui"}, 3),
-        (oxide.ApiLoadBalancer, {"cluster_name": "c"}, 4),
-        (oxide.ClusterIdentity, {"cluster_name": "c"}, 7),
+        (oxide.WorkerPool, {"join": {"name": "c"}, "count": -1}, 2),
+        (oxide.CiliumRelease, {"hubble": "ui"}, 1),
     ],
 )
 def test_wrong_explicit_arguments_get_one_message(component: Any, args: Any, problems: int) -> None:
@@ -451,23 +429,9 @@ def test_wrong_explicit_arguments_get_one_message(component: Any, args: Any, pro
     assert created == []
 
 
-def test_standalone_components_update_control_planes_then_workers_then_kubernetes() -> None:
-    def program() -> None:
-        args: Any = {
-            "cluster": FACTS,
-            "server_type": "cx33",
-            "location": "nbg1",
-            "image_id": "4711",
-            "subnet_id": "1-10.0.0.0/24",
-            "firewall_ids": [78],
-            "client_configuration": snake(CLIENT_CONFIGURATION),
-        }
-        after = pulumi.ResourceOptions(depends_on=[oxide.ControlPlane("cp", args)])
-        hcloud.get_images(with_selector="os=talos")
-        join: Any = JOIN
-        oxide.WorkerPool("worker", {"join": join, "count": 1}, after)
-
+def test_control_planes_are_updated_first_then_workers_then_kubernetes() -> None:
     steps = ("oxide:index:Node", "oxide:index:KubernetesVersion")
-    order = [resource.name for resource in record(program).registrations if resource.type in steps]
+    recorder = record(lambda: compose(plane={"count": 3}))
+    order = [resource.name for resource in recorder.registrations if resource.type in steps]
 
-    assert order == ["cp-1", "cp-2", "cp-3", "worker-1", "cp-kubernetes-version"]
+    assert order == ["c-cp-1", "c-cp-2", "c-cp-3", "c-worker-1", "c-cp-kubernetes-version"]

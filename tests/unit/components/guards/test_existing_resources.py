@@ -5,7 +5,6 @@ from unittest.mock import AsyncMock, Mock
 
 import pulumi
 import pulumi_hcloud as hcloud
-import pulumiverse_talos as talos
 import pytest
 from pulumi.runtime import mocks
 from pulumi.runtime.mocks import MockMonitor
@@ -132,14 +131,6 @@ def test_a_cluster_without_servers_needs_its_secrets_only_for_a_restore(listing)
 
     assert "would create new CAs" in _creation_error(NEW_SECRETS, is_restored=True)
     assert _creation_error(NEW_SECRETS) == ""
-
-
-def test_new_secrets_for_a_standalone_control_plane_fail_the_preview(listing):
-    def declare(plane):
-        cluster = {"name": "demo", "machine_secrets": talos.machine.Secrets("new").machine_secrets}
-        new_secrets.refuse_in_preview(plane, cluster, is_restored=False)
-
-    assert _preview_error(declare).endswith(ALIAS)
 
 
 def test_a_renamed_network_is_refused_with_its_alias(listing):

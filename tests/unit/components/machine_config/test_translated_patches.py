@@ -5,7 +5,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from oxide_components import Cluster, ClusterArgs, ControlPlane, WorkerPool
+from oxide_components import Cluster, WorkerPool
 from oxide_components.common.formats import go_yaml
 from tests.support.patch_settings import document
 from tests.support.recording import Recorder, record, resolve
@@ -43,49 +43,3 @@ def test_all_nodes_get_the_same_patches_from_both_forms(monkeypatch: pytest.Monk
     assert len(new_form_patches) == 4
     assert new_form_patches == old_form_patches
     assert resolve(joins[-1]["config_patches"]) == ([go_yaml.dump(OLD)], True)
-
-
-@pytest.mark.parametrize("wrap", [list, pulumi.Output.secret])
-def test_a_standalone_control_plane_still_ignores_a_lone_deletion(
-    cluster_args: ClusterArgs, client_configuration: dict[str, str], wrap: Any
-) -> None:
-    deletion = document("KubeAdmissionControlConfig", name="PodSecurity", **{"$patch": "delete"})
-    texts = [go_yaml.dump_all([OLD, deletion])]
-
-    patches = _standalone_patches(cluster_args, client_configuration, wrap, texts)
-
-    assert patches.count(go_yaml.dump(OLD)) == 2
-    assert "PodSecurity" not in "".join(patches)
-
-
-@pytest.mark.parametrize("wrap", [list, pulumi.Output.secret])
-def test_a_standalone_control_plane_keeps_its_kubelet(
-    cluster_args: ClusterArgs, client_configuration: dict[str, str], wrap: Any
-) -> None:
-    pinned = go_yaml.dump({"machine": {"kubelet": {"image": IMAGE}}})
-    deletion = document("KubeletConfig", **{"$patch": "delete"})
-    texts = [pinned, go_yaml.dump(NEW), go_yaml.dump(deletion)]
-
-    patches = _standalone_patches(cluster_args, client_configuration, wrap, texts)
-
-    assert patches.count(pinned) == 4
-    assert patches.count(go_yaml.dump(OLD)) == 2
-
-
-def _standalone_patches(
-    cluster_args: ClusterArgs, client_configuration: dict[str, str], wrap: Any, texts: list[str]
-) -> list[str]:
-    def build() -> None:
-        args = {
-            "cluster": {**cluster_args, "config_patches": wrap(texts)},
-            "config_patches": wrap(texts),
-            "server_type": "cx33",
-            "location": "nbg1",
-            "image_id": "4711",
-            "subnet_id": "1-10.0.0.0/24",
-            "firewall_ids": [78],
-            "client_configuration": client_configuration,
-        }
-        ControlPlane("cp", args)
-
-    return _provider_patches(record(build))[0]

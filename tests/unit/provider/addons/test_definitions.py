@@ -4,14 +4,15 @@ import asyncio
 import itertools
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 import pulumi
 import pytest
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError
-from oxide_components.components.cilium_release import CiliumRelease, CiliumReleaseArgs
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import definitions
+from tests.support.composed_cluster import compose
 from tests.support.recording import record
 
 POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
@@ -19,7 +20,7 @@ ESTABLISHED = {"status": {"conditions": [{"type": "Established", "status": "True
 
 
 @pytest.fixture
-def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
+def create(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> Callable[..., list[str]]:
     """
     Run the hook before Cilium's policy is created, with scripted responses. Return the requests.
     """
@@ -30,8 +31,8 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
         responses = itertools.chain(answers, itertools.repeat(answers[-1]))
 
         class Hook(pulumi.ResourceHook):
-            def __init__(self, name: str, run: Any) -> None:
-                super().__init__(name, run)
+            def __init__(self, name: str, run: Any, *options: Any) -> None:
+                super().__init__(name, run, *options)
                 hooks[name] = run
 
         class Api:
@@ -44,9 +45,10 @@ def create(monkeypatch: pytest.MonkeyPatch) -> Callable[..., list[str]]:
         monkeypatch.setattr(pulumi, "ResourceHook", Hook)
         monkeypatch.setattr(definitions, "KubernetesApi", lambda _: Api())
         monkeypatch.setattr(definitions, "_INTERVAL", 0)
-        args: CiliumReleaseArgs = {"version": "1", "values": {}, "kubeconfig": "k", "timeout": 1}
-        record(lambda: CiliumRelease("x", args))
-        asyncio.run(hooks["x-metadata-policy-once-defined"](None))
+        record(lambda: compose(pools={}, cilium={"timeout": 60}))
+        # Each look at the clock takes ten seconds.
+        monkeypatch.setattr(definitions, "time", Mock(monotonic=itertools.count(0, 10).__next__))
+        asyncio.run(hooks["c-cilium-metadata-policy-once-defined"](None))
         return requested_paths
 
     return create
@@ -63,5 +65,5 @@ def test_policies_wait_until_their_crd_is_established(
 
 
 def test_the_wait_for_a_missing_crd_times_out(create: Callable[..., list[str]]) -> None:
-    with pytest.raises(OxideError, match=f"Cilium's operator has not .* 1 s: {POLICIES} is not"):
+    with pytest.raises(OxideError, match=f"Cilium's operator has not .* 60 s: {POLICIES} is not"):
         create(None)

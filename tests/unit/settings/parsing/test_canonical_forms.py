@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components import ExtraRule
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.schema.settings import ExtraRule
 from tests.support.stack_files import SCHEMA, schema_errors, stack_file
 from tests.support.stack_values import pool, raw
 
