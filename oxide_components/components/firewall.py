@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Final
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -20,6 +21,8 @@ from .arguments.given import given_arguments
 from .arguments.spec_types import FirewallSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
+
+_DEFAULTS: Final[FirewallSpec] = {}
 
 
 class Firewall(Part):
@@ -44,7 +47,7 @@ class Firewall(Part):
     def __init__(
         self,
         name: str,
-        args: FirewallSpec | None = None,
+        args: FirewallSpec = _DEFAULTS,
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         spec = given_arguments(f"Firewall {name}", args, standalone_key="cluster_name")

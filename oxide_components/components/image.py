@@ -1,5 +1,7 @@
 """Holds the Talos version and extensions. `assembly/foundation` declares their snapshots."""
 
+from typing import Final
+
 import pulumi
 
 from oxide_components.components.servers.image_selection import Images
@@ -8,6 +10,8 @@ from oxide_components.engine.stack_traces import without_stack_traces
 from .arguments.given import given_arguments
 from .arguments.spec_types import ImageSpec
 from .base.part import Part
+
+_DEFAULTS: Final[ImageSpec] = {}
 
 
 class Image(Part):
@@ -27,7 +31,7 @@ class Image(Part):
 
     @without_stack_traces
     def __init__(
-        self, name: str, args: ImageSpec | None = None, opts: pulumi.ResourceOptions | None = None
+        self, name: str, args: ImageSpec = _DEFAULTS, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__(name, opts, given_arguments(f"Image {name}", args))
 

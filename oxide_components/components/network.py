@@ -1,6 +1,6 @@
 """Declares the private network of a cluster, with a subnet for each role."""
 
-from typing import cast
+from typing import Final, cast
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -14,6 +14,8 @@ from .arguments.given import given_arguments
 from .arguments.spec_types import NetworkSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
+
+_DEFAULTS: Final[NetworkSpec] = {}
 
 
 class Network(Part):
@@ -40,7 +42,7 @@ class Network(Part):
     def __init__(
         self,
         name: str,
-        args: NetworkSpec | None = None,
+        args: NetworkSpec = _DEFAULTS,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,

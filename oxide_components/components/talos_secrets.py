@@ -6,7 +6,7 @@ Generates a cluster's CAs, tokens and client credentials with the Talos provider
 passes to Hetzner as `user_data`.
 """
 
-from typing import cast
+from typing import Final, cast
 
 import pulumi
 import pulumiverse_talos as talos
@@ -22,6 +22,8 @@ from .arguments.spec_types import TalosSecretsSpec
 from .base.part import Part
 from .guards.new_secrets import unless_running
 from .machine_config.provider_functions import ClientConfiguration, MachineSecrets
+
+_DEFAULTS: Final[TalosSecretsSpec] = {}
 
 
 class TalosSecrets(Part):
@@ -48,7 +50,7 @@ class TalosSecrets(Part):
     def __init__(
         self,
         name: str,
-        args: TalosSecretsSpec | None = None,
+        args: TalosSecretsSpec = _DEFAULTS,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
