@@ -8,7 +8,7 @@ import pytest
 from lab import paths
 from oxide_components.clients.talos import talosctl
 from oxide_components.components.assembly import resource_args
-from oxide_components.engine.properties import inputs_of
+from oxide_components.engine.properties import dump
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -17,7 +17,7 @@ from tests.support.stack_values import raw
 
 
 def identity_inputs(config: ClusterConfig) -> dict[str, Any]:
-    return inputs_of(resource_args.identity(config, resource_args.profiles(config)))
+    return dict(dump(resource_args.identity(config, resource_args.profiles(config))))
 
 
 class Stack:
