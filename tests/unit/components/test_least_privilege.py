@@ -1,12 +1,13 @@
 """What the firewalls, roles and pods of a cluster with all add-ons allow."""
 
+import pulumi
 import pytest
 import yaml
-from oxide_components.components.arguments.firewall_args import finished_rules
 
 from oxide_components import Cluster
-from oxide_components.errors import ConfigError
 from oxide_components.provider.addons.metadata_policy import metadata_rules
+from tests.support.composed_cluster import compose
+from tests.support.failed_program import program_failure
 from tests.support.output_arguments import wrapped_arguments
 from tests.support.pod_security import missing_restrictions
 from tests.support.recording import record, skip_hetzner_checks
@@ -97,9 +98,15 @@ def test_autoscaled_servers_get_the_firewall_of_workers(declared):
     ]
 
 
+@pytest.mark.usefixtures("offline")
 def test_an_output_that_resolves_to_the_whole_internet_is_refused_for_the_apis():
-    with pytest.raises(ConfigError, match=r"0\.0\.0\.0/0"):
-        finished_rules("controlPlane", {"cluster_name": "c"}, ANYWHERE)
+    def program():
+        compose(firewall={"admin_cidrs": pulumi.Output.from_input(ANYWHERE)})
+
+    (_, problem), created = program_failure(program)
+
+    assert "admin_cidrs: 0.0.0.0/0" in problem
+    assert "c-firewall-control-plane" not in created
 
 
 def test_every_rule_that_blocks_the_metadata_service_becomes_a_policy(declared):

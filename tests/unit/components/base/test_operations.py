@@ -16,6 +16,9 @@ OLD = "urn:pulumi:test::oxide::own:index:Platform$oxide:index:{}::old"
 class Plane(Part):
     _type_token = "oxide:index:ControlPlane"
 
+    def __init__(self, name: str, opts: pulumi.ResourceOptions) -> None:
+        self._register(name, opts)
+
 
 @pytest.mark.parametrize(
     "alias",

@@ -61,4 +61,4 @@ def test_problems_name_the_argument_with_the_key_as_typed() -> None:
 
 def test_a_pool_with_join_is_validated() -> None:
     with pytest.raises(ConfigError, match=r"oxide/change.* is reserved"):
-        read_pool("db", {"count": 1, "hetzner_labels": {journal.LABEL: "x"}}, {"public": False})
+        read_pool("db", {"count": 1, "hetzner_labels": {journal.LABEL: "x"}})
