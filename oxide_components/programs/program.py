@@ -4,7 +4,6 @@ import pulumi
 
 from oxide_components.clients.hetzner.account import account_of
 from oxide_components.components.assembly.resource_args import talos_problems
-from oxide_components.components.cluster import Cluster
 from oxide_components.engine.own_process import (
     collect_garbage_rarely,
     exit_on_interrupt,
@@ -29,8 +28,3 @@ def load_config(opts: pulumi.ResourceOptions | None = None) -> ClusterConfig:
         return ClusterConfig.load(pulumi.Config(), account_of(opts), talos_check=talos_problems)
     except ConfigError as error:
         fail_program(str(error))
-
-
-def cluster_of_stack(name: str) -> Cluster:
-    """Declare the stack's cluster. The `__main__.py` of clones up to 0.7.0 calls this."""
-    return Cluster(name, load_config())

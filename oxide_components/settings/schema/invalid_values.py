@@ -85,9 +85,6 @@ class SettingsGroup:
         """
         return type(self)(**{**vars(self), **changes})
 
-    # The name that released versions export.
-    but = with_values
-
 
 def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
     """

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from datetime import date
-from functools import partial
 from typing import Any
 
 import pytest
@@ -13,17 +12,20 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
-from oxide_components import testing
+from oxide_components import Cluster, load_config, testing
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.engine.history import PREVIOUS_HISTORY
 from oxide_components.engine.stack_traces import limited_stack_traces
-from oxide_components.programs.program import cluster_of_stack
 from oxide_components.settings.catalogue import Hetzner
 from tests.support import ROOT
 from tests.support.fakes.commands.surveyed_cluster import set_date
 from tests.support.hetzner_steps import client
 
 STACKS = {file.stem: file for file in sorted((ROOT / "tests" / "corpus").glob("*.yaml"))}
+
+
+def _program() -> None:
+    Cluster("cluster", load_config())
 
 
 class Stack:
@@ -38,8 +40,7 @@ class Stack:
     @limited_stack_traces()
     def preview(self) -> testing.Recorder:
         mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": self._history}})
-        program = partial(cluster_of_stack, "cluster")
-        return testing.run(program, stack="prod", config=self._config, mocks=mocks)
+        return testing.run(_program, stack="prod", config=self._config, mocks=mocks)
 
     def up(self) -> None:
         declared = self.preview()
