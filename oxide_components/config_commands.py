@@ -15,6 +15,11 @@ def inside(path: str, key: str) -> str:
     return f"{path}.{key}" if path else key
 
 
+def is_within(path: str, outer: str) -> bool:
+    """Return whether a path is `outer`, or leads to a part of its value."""
+    return path == outer or path.startswith((f"{outer}.", f"{outer}[", f"{outer} "))
+
+
 def set_command(
     path: str, value: str | None = None, *, secret: bool = False, file: str | None = None
 ) -> str:

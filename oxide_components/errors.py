@@ -5,14 +5,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal, Self
 
-from .config_commands import remove_command, set_command
+from .config_commands import is_within, remove_command, set_command
 from .own_command import spelled
 from .redaction import without_credentials
 
-Form = Literal["stack", "schema", "cluster", "composed", "pool"]
+Form = Literal["stack", "schema", "cluster", "composed", "pool"] | list[str]
 """
 How the settings are given: in the stack's config, in another language, or in Python as arguments
-of a `Cluster`, of composed components, or of a `WorkerPool` with `join`.
+of a `Cluster`, of composed components, or of a `WorkerPool` with `join`. A list means the stack's
+config, with `overrides` at these paths.
 """
 
 MIGRATION: Final = (
@@ -28,6 +29,17 @@ Matches the beginning of a setting's path, as far as it consists of names that O
 The match ends before label and annotation keys, Helm values, and paths inside a Talos patch. For
 example, it matches `workerPools[0]` in `workerPools[0].labels.myLabel`.
 """
+
+
+def reads_stack(form: Form) -> bool:
+    return form == "stack" or isinstance(form, list)
+
+
+def is_argument(path: str, form: Form) -> bool:
+    """Return whether the value at `path` comes from the program, and not from the stack."""
+    if isinstance(form, list):
+        return any(is_within(path, overridden) for overridden in form)
+    return form != "stack"
 
 
 def listed(names: Sequence[str], most: int = 5, before_count: str = ", ") -> str:

@@ -132,7 +132,8 @@ def _validated(
     name: str, args: Mapping[str, Any] | ClusterConfig, account: Account
 ) -> ClusterConfig:
     if isinstance(args, ClusterConfig):
-        return args
+        # The result of `load_config` refuses to be copied with other values.
+        return ClusterConfig(**vars(args))
     return with_run_error(ClusterConfig.of)(name, args, None, account, talos_check=talos_problems)
 
 

@@ -7,7 +7,7 @@ advice is logged from that call.
 """
 
 from oxide_components.common.process.progress import log_warning
-from oxide_components.errors import Form
+from oxide_components.errors import Form, is_argument
 
 from .command_line import engine_command
 
@@ -28,4 +28,4 @@ def explain_protection(form: Form) -> None:
     command = engine_command()
     is_partial = command.targets or command.excludes or command.excludes_protected
     if command.operation == "destroy" and not is_partial and not command.ignores_protection:
-        log_warning(None, _ADVICE if form == "stack" else _ARGUMENT_ADVICE)
+        log_warning(None, _ARGUMENT_ADVICE if is_argument("deletionProtection", form) else _ADVICE)

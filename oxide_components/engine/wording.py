@@ -5,7 +5,7 @@ from typing import Final
 
 import pulumi
 
-from oxide_components.errors import Form
+from oxide_components.errors import Form, reads_stack
 from oxide_components.own_command import spelled
 
 from .resource import PACKAGE
@@ -16,13 +16,16 @@ _NAMESPACE: Final = re.compile(r"(?<!\S)oxide(?=:(?!index:)[a-z])")
 
 def worded(message: str, urn: str | None = None, *, form: Form) -> str:
     """Return a message with the commands and setting names that work in the project of `urn`."""
-    if form == "stack":
-        project = urn.split("::")[1] if urn and "::" in urn else "oxide"
-        return _NAMESPACE.sub(lambda _: project, spelled(message))
-    # The settings' declarations would slow down the start of the plugin.
-    from oxide_components.settings.argument_messages import with_arguments
+    message = spelled(message)
+    if form != "stack":
+        # The settings' declarations would slow down the start of the plugin.
+        from oxide_components.settings.argument_messages import with_arguments
 
-    return with_arguments(spelled(message), form)
+        message = with_arguments(message, form)
+    if not reads_stack(form):
+        return message
+    project = urn.split("::")[1] if urn and "::" in urn else "oxide"
+    return _NAMESPACE.sub(lambda _: project, message)
 
 
 def worded_for(component: pulumi.Resource, message: str, urn: str | None = None) -> str:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import cache, partial
 from typing import Any, Final
 
-from oxide_components.errors import MAPPING_WITH_KEYS, Form, Problem, snake_case
+from oxide_components.errors import MAPPING_WITH_KEYS, Form, Problem, is_argument, snake_case
 
 from .component_arguments import argument_at
 from .schema.declaration import Setting, settings_of
@@ -23,6 +23,9 @@ POOL_ARGUMENTS: Final = {
     "rollout.workersGeneration": "generation",
 }
 """The arguments of `WorkerPool` that replace the settings of the default pool."""
+
+OVERRIDES: Final = "overrides"
+"""The argument of `load_config`."""
 
 _PATH: Final = r"[a-z]\w*(?:\.[a-z]\w*|\[\d+\])*"
 _COMMAND: Final = re.compile(
@@ -43,6 +46,16 @@ def for_program(problem: Problem, form: Form) -> Problem:
     return replace(problem, reason=reason, fix=fix).as_argument(in_python=form != "schema")
 
 
+def for_overrides(problem: Problem, overridden: list[str]) -> Problem:
+    """Return a copy of a problem that names each value where it was given."""
+    is_override = not problem.namespace and is_argument(problem.setting, overridden)
+    # The fix for an unknown key names its neighbors.
+    form: Form = "cluster" if is_override and not _is_setting(problem.setting) else overridden
+    reason, fix = (with_arguments(text, form) for text in (problem.reason, problem.fix))
+    problem = replace(problem, reason=reason, fix=fix)
+    return replace(problem.as_argument(), namespace=OVERRIDES) if is_override else problem
+
+
 def with_arguments(message: str, form: Form) -> str:
     """Replace the settings and the `pulumi config` commands in a message with arguments."""
     if form == "stack":
@@ -57,17 +70,17 @@ def with_arguments(message: str, form: Form) -> str:
         # `location` is also an ordinary word, and `controlPlanes` a value of `publicNodes`.
         is_word = path and path.isalpha() and path.islower()
         is_value = path == "controlPlanes" and re.search("publicNodes|all, controlPlanes", message)
-        if not path or (not prefix and (is_word or is_value)):
+        if not path or (not prefix and (is_word or is_value)) or not is_argument(path, form):
             return match[0]
         return _argument(path, form, is_subject=bool(prefix)) or match[0]
 
-    if form != "schema":
+    if form in ("cluster", "composed"):
         message = _KEYS.sub(lambda keys: " ".join(map(snake_case, keys[0].split(" "))), message)
     return _COMMAND.sub(partial(_instruction, form=form), _NAME.sub(renamed, message))
 
 
 def _instruction(match: re.Match[str], form: Form) -> str:
-    if not _is_setting(match["path"]):
+    if not (_is_setting(match["path"]) and is_argument(match["path"], form)):
         return match[0]
     verb = "set" if match["verb"] == "set" else "remove"
     name = _argument(match["path"], form, is_subject=False)
@@ -87,6 +100,8 @@ def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
     """
     if not _is_setting(path):
         return snake_case(path) if form != "schema" and path in _entry_keys() else None
+    if isinstance(form, list):
+        return f"{OVERRIDES}{':' if is_subject else '.'}{snake_case(path)}"
     if form != "composed":
         name = path if form == "schema" else snake_case(path)
         return f"Cluster:{name}" if is_subject else name

@@ -23,7 +23,7 @@ from oxide_components.config_commands import set_command
 from oxide_components.errors import ATTENTION, ConfigError, Form, Problem, listed
 from oxide_components.redaction import SECRET_TEXT, without_credentials
 
-from .argument_messages import for_program, with_arguments
+from .argument_messages import OVERRIDES, for_overrides, for_program, with_arguments
 from .catalogue import Catalogue, Hetzner
 from .checks.all_checks import problems, with_defaults
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
@@ -59,6 +59,11 @@ _TOKEN: Final = "hcloud:token"
 _MAY_BE_SECRET: Final = frozenset(
     key for key, setting in SETTINGS_BY_KEY.items() if SECRET in setting.notes
 )
+_PLAIN_AND_WHOLE: Final = (
+    frozenset(key for key, setting in SETTINGS_BY_KEY.items() if setting.kind != "object")
+    - _MAY_BE_SECRET
+)
+"""The settings that cannot be secrets, and that an override replaces as a whole."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -126,10 +131,11 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         source: "pulumi.Config",
         account: Account | None = None,
         *,
+        overrides: Mapping[str, Any] | None = None,
         talos_check: TalosCheck | None = None,
     ) -> Self:
         """
-        Load and validate the stack config of the running Pulumi program.
+        Load the stack config of the running program, merge `overrides` over it, and validate it.
 
         Raises one ConfigError that lists all problems, including unknown keys.
         """
@@ -149,21 +155,41 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         values = {key: value for key in sorted(keys) if (value := source.get(key)) is not None}
         root = get_root_directory() or project_in_working_directory(get_project())
         file = StackFile.read(Path(root), get_stack(), source.name) if root else StackFile()
-        misplaced = misplaced_keys(source.name, get_stack(), config, secrets, file)
-        return cls.parse(
-            values,
-            secret_keys=_keys_in(source.name, secrets),
-            texts=file.texts,
-            file=file,
-            # Report misplaced keys only if the settings use the project's namespace. A program with
-            # a custom namespace may read other namespaces on purpose.
-            misplaced=list(misplaced) if source.name == get_project() else (),
-            others=_plain_token_warnings(),
-            stack=get_stack(),
-            namespace=source.name,
-            hetzner=_hetzner(account),
-            talos_check=talos_check,
-        )
+        misplaced = list(misplaced_keys(source.name, get_stack(), config, secrets, file))
+        arguments = from_program(OVERRIDES, overrides or {})
+        # Nothing shows a value that an override replaces, so that value may be any secret.
+        replaced = _PLAIN_AND_WHOLE.intersection(arguments)
+        secret_keys = _keys_in(source.name, secrets) - replaced
+        hetzner = _hetzner(account)
+
+        def validate(
+            given: Mapping[str, Any],
+            had_outputs: Mapping[str, Resolved],
+            earlier: Catalogue | None,
+        ) -> Any:
+            parsed = cls.parse(
+                values,
+                overrides=from_program(OVERRIDES, given),
+                secret_keys=secret_keys | _keys_with_secrets(had_outputs),
+                texts=file.texts,
+                file=file,
+                # Report misplaced keys only if the settings use the project's namespace. A program
+                # with a custom namespace may read other namespaces on purpose.
+                misplaced=misplaced if source.name == get_project() else (),
+                others=_plain_token_warnings(),
+                stack=get_stack(),
+                namespace=source.name,
+                hetzner=hetzner,
+                had_outputs=had_outputs,
+                earlier=earlier,
+                talos_check=None if outputs_in(arguments) else talos_check,
+            )
+            # As in `of`, a plain value in code may be a secret.
+            stored_as_secrets = parsed.secret_keys | _MAY_BE_SECRET.intersection(arguments)
+            return parsed.with_values(secret_keys=stored_as_secrets)
+
+        loaded: Self = _in_two_passes(validate, arguments, "load_config")
+        return loaded
 
     @classmethod
     def of(
@@ -214,21 +240,15 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             stored_as_secrets = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
             return config.with_values(secret_keys=stored_as_secrets, form=form)
 
-        config: Self = validate(arguments, had_outputs={}, earlier=None)
-        if not has_outputs:
-            return config
-        from .outputs import validated_later
-
-        validate_again = partial(validate, earlier=config.catalogue)
-        argument_of = partial(with_arguments, form=form)
-        late = validated_later(config, arguments, validate_again, title, argument_of)
-        return config.with_values(late=late)
+        config: Self = _in_two_passes(validate, arguments, title)
+        return config
 
     @classmethod
     def parse(
         cls,
         values: Mapping[str, Any],
         *,
+        overrides: Mapping[str, Any] | None = None,
         secret_keys: Collection[str] = (),
         texts: Collection[str] = (),
         file: StackFile | None = None,
@@ -246,6 +266,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         Parse and validate raw config values, which are strings or JSON-encoded structures.
 
         Args:
+            overrides: A program's arguments from `from_program`, to merge over `values`.
             secret_keys: The keys that are stored as secrets. Messages never show their values.
             texts: The settings whose list or mapping the stack file stores as one string, so that
                 `pulumi config set --path` cannot set a part of them.
@@ -264,13 +285,17 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         """
         reader = Reader(secret_keys, from_stack=told is None, file=file)
         reader.had_outputs = had_outputs or {}
-        given = reader.settings(values, texts, stack)
+        given = reader.settings(values, texts, stack, overrides)
         settings = with_defaults(given)
         catalogue = _query_hetzner(hetzner, settings, earlier, reader) if hetzner else None
 
-        is_secret = "backup" in reader.secret_keys or not reader.from_stack
+        is_secret = "backup" in reader.secret_keys or reader.is_in_code("backup.bucket.secretKey")
         reader.add_all(problems(settings, catalogue, is_secret=is_secret))
-        reader.add_all([*_misplaced_problems(misplaced, values, stack, catalogue), *others])
+        names_of = partial(_server_names, stack=stack, overrides=overrides)
+        reader.add_all([*_misplaced_problems(misplaced, values, names_of, catalogue), *others])
+        reader.add_all(_hidden_warning(path, namespace) for path in reader.hidden)
+        if reader.overridden:
+            told = partial(for_overrides, overridden=reader.overridden)
         is_named = settings.given("cluster_name") is not INVALID
         is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
         is_restore = known(lambda: bool(settings.backup.restore_from), False)
@@ -292,6 +317,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
             has_default_schematic=is_default,
             secret_keys=frozenset(secret_keys),
+            form=reader.overridden or "stack",
             warnings=tuple(dict.fromkeys(warned_of.values())),
             warned_of=warned_of,
             catalogue=catalogue,
@@ -301,6 +327,29 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             monthly_cost=cost,
             prices=worker_prices(settings, catalogue) if catalogue else {},
         )
+
+
+def _in_two_passes(
+    validate: Callable[..., ClusterConfig], arguments: Mapping[str, Any], title: str
+) -> Any:
+    """Validate a program's arguments now, and again once their Outputs have resolved."""
+    config = validate(arguments, had_outputs={}, earlier=None)
+    if not outputs_in(arguments):
+        return config
+    from .outputs import validated_later
+
+    validate_again = partial(validate, earlier=config.catalogue)
+    argument_of = partial(with_arguments, form=config.form)
+    late = validated_later(config, arguments, validate_again, title, argument_of)
+    return config.with_values(late=late)
+
+
+def _hidden_warning(path: str, namespace: str) -> Problem:
+    reason = f"is ignored, because the program's {OVERRIDES} replace it"
+    fix = f"remove it from the stack, or from the {OVERRIDES}"
+    return Problem(
+        path, "", reason, fix, level=ATTENTION, namespace=namespace, fix_without_keys=fix
+    )
 
 
 def _query_hetzner(
@@ -354,14 +403,17 @@ def _hetzner(account: Account | None) -> Hetzner | None:
 
 
 def _misplaced_problems(
-    misplaced: Sequence[Misplaced], values: Mapping[str, Any], stack: str, catalog: Catalogue | None
+    misplaced: Sequence[Misplaced],
+    values: Mapping[str, Any],
+    names_of: Callable[[Mapping[str, Any]], frozenset[str]],
+    catalog: Catalogue | None,
 ) -> list[Problem]:
     """Report ignored settings. If nodes would be deleted, even an existing cluster fails."""
     likely = [entry.problem for entry in misplaced if entry.is_likely]
     if not misplaced or not catalog:
         return likely
     intended = {key: value for entry in misplaced for key, value in entry.intended.items()}
-    undeclared = _server_names({**values, **intended}, stack) - _server_names(values, stack)
+    undeclared = names_of({**values, **intended}) - names_of(values)
     if not (deleted := catalog.servers & undeclared):
         return likely
     harm = f"and {listed(sorted(deleted))} would be deleted"
@@ -369,8 +421,10 @@ def _misplaced_problems(
     return [replace(error, reason=f"{error.reason}, {harm}", level="refused") for error in ignored]
 
 
-def _server_names(values: Mapping[str, Any], stack: str) -> frozenset[str]:
-    settings = with_defaults(Reader().settings(values, (), stack))
+def _server_names(
+    values: Mapping[str, Any], stack: str, overrides: Mapping[str, Any] | None
+) -> frozenset[str]:
+    settings = with_defaults(Reader().settings(values, (), stack, overrides))
     return known(lambda: server_names(settings), frozenset[str]())
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.common.formats import go_yaml
+from oxide_components.settings.parsing.stack_file import project_default
 
 _SECRET: Final = "mock-secret"
 
@@ -42,9 +43,7 @@ def stack_config(folder: Path | None, stack: str | None, given: Mapping[str, Any
     values = {key: _decrypted(value) for key, value in merged.items() if value is not None}
     secret_keys = [key for key in values if values[key] != merged[key] or key == "hcloud:token"]
     for key, entry in qualified(project.get("config") or {}).items():
-        # A mapping declares a key, and has its value in `value` or `default`.
-        default = entry.get("value", entry.get("default")) if isinstance(entry, dict) else entry
-        if default is not None:
+        if (default := project_default(entry)) is not None:
             _set_default(values, key, default)
     texts = {
         key: value if isinstance(value, str) else json.dumps(value) for key, value in values.items()

@@ -2,15 +2,18 @@
 
 import json
 import re
+from functools import partial
 
 import pytest
 
 from oxide_components import testing
+from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.commands.manual import look_up
 from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.common.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT, production_example
-from tests.support.recipes import blocks
+from tests.support.recipes import blocks, code
 from tests.support.stack_values import raw
 
 EXAMPLES = ROOT / "examples"
@@ -116,6 +119,19 @@ def test_the_python_blocks_of_the_manual_run() -> None:
         return len(recorder.of_type("hcloud:index/server:Server"))
 
     assert list(map(servers, [composed, with_workloads, with_outputs, joining])) == [6, 6, 6, 2]
+
+
+def test_the_manual_takes_the_admin_cidrs_from_another_stack() -> None:
+    (program,) = code(look_up("docs/project.md#overriding-some-settings"), "python")
+    office = ["198.51.100.0/24"]
+    mocks = testing.Mocks({"organization/office/prod": {"outputs": {"cidrs": office}}})
+    run = partial(exec, program, {})
+
+    stack = testing.run(run, config={"workers": 5}, mocks=mocks)
+
+    assert stack.outputs["adminCidrs"] == office
+    assert len(stack.of_type(SERVER)) == 8
+    assert stack.warnings == []
 
 
 def test_each_python_example_is_tested_and_has_the_plugin_script_of_the_template() -> None:

@@ -10,6 +10,7 @@ import pulumi
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.project_file import find_project_file, read_project
 from oxide_components.config_commands import inside
+from oxide_components.errors import is_argument, reads_stack
 from oxide_components.settings.argument_messages import POOL_ARGUMENTS
 from oxide_components.settings.checks.all_checks import with_defaults
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -32,7 +33,7 @@ def warn_of_unread_settings(
     """Warn an existing cluster only of a restore, because other differences may be intended."""
     has_servers = config.catalogue and config.catalogue.servers
     is_new = not (history or has_servers)
-    if config.form == "stack" or not (is_new or config.backup.restore_from):
+    if reads_stack(config.form) or not (is_new or config.backup.restore_from):
         return
     paths = differing_settings(config)
     if RESTORE in paths:
@@ -55,7 +56,8 @@ def warn_of_unread_settings(
 
 def ignores_restore(config: ClusterConfig) -> bool:
     """Return whether the stack sets `backup.restoreFrom`, and the cluster gets no such value."""
-    if config.form != "stack" and not config.backup.restore_from and pulumi.Config().get("backup"):
+    is_passed = is_argument(RESTORE, config.form)
+    if is_passed and not config.backup.restore_from and pulumi.Config().get("backup"):
         # The stack's `backup` may have another purpose.
         with never_failing():
             return RESTORE in differing_settings(config)

@@ -6,6 +6,7 @@ from dataclasses import MISSING
 from typing import Any, Final, TypeVar, cast
 
 from oxide_components.common.formats.go_yaml import MAX_KEYS
+from oxide_components.common.formats.paths import as_text
 from oxide_components.common.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.common.formats.split_keys import split_key
@@ -26,6 +27,7 @@ from oxide_components.settings.schema.invalid_values import INVALID, Pending, Re
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 
 from .changed_numbers import changed_number, changed_numbers
+from .overrides import Overrides
 from .raw_values import ParseError, shaped, single, structure, unquoted_date
 from .report import AN_OUTPUT, Report
 
@@ -50,15 +52,25 @@ class Reader(Report):
 
     had_outputs: Mapping[str, Resolved] = {}
     """For the second pass: the settings that had Outputs, by path."""
+    hidden: Collection[str] = ()
+    """The paths at which an override differs from a value that the stack sets."""
     _takes_outputs = False
 
-    def settings(self, values: Mapping[str, Any], texts: Collection[str], stack: str) -> Settings:
+    def settings(
+        self,
+        values: Mapping[str, Any],
+        texts: Collection[str],
+        stack: str,
+        overrides: Mapping[str, Any] | None = None,
+    ) -> Settings:
         """
-        Parse all settings of a stack.
+        Parse all settings of a stack, with a program's `overrides` merged over them.
 
         `texts` are the settings whose list or mapping the stack file stores as one string.
         """
         written = {key: self._written(key, raw) for key, raw in values.items()}
+        if overrides is not None:
+            written = self._with_overrides(written, overrides)
         if not visible(str(written.get("clusterName") or "")):
             written["clusterName"] = stack
         self.written = written
@@ -69,6 +81,21 @@ class Reader(Report):
         self.add_all(selection.problems)
         self.origins = selection.origins
         return settings
+
+    def _with_overrides(self, written: dict[str, Any], given: Mapping[str, Any]) -> dict[str, Any]:
+        overrides = Overrides(_parsed_alone)
+        decoded = {key: self._written(key, raw) for key, raw in given.items()}
+        merged = overrides.merged("", written, decoded, settings_of(Settings))
+        # The merge skips an Output that has resolved to None, which `_member` reports.
+        empty = (path for path, resolved in self.had_outputs.items() if resolved.has_none)
+        self.overridden = sorted({*overrides.paths, *empty})
+        self.hidden = [
+            path
+            for path, value in overrides.hidden.items()
+            if as_text(value) != as_text(self.file.defaults.get(path))
+        ]
+        self.file = self.file.without(self.overridden)
+        return merged
 
     def _written(self, key: str, raw: Any) -> Any:
         """Decode the string that Pulumi passes for a top-level key."""
@@ -90,7 +117,7 @@ class Reader(Report):
     def record(self, path: str, values: dict[str, Any], kind: type[_Record]) -> _Record:
         """Parse a mapping into the dataclass `kind`, and report unknown keys."""
         declared = {setting.key: setting for setting in settings_of(cast(type, kind))}
-        if not self.from_stack:
+        if self.is_in_code(path):
             # Component arguments may have snake_case keys. Convert them to camelCase.
             values = {key_of(name): value for name, value in values.items()}
         for key in [key for key in values if key not in declared]:
@@ -105,7 +132,7 @@ class Reader(Report):
 
     def _member(self, above: str, values: dict[str, Any], setting: Setting) -> Any:
         """Parse one setting, or return a `Pending` for it if it has Outputs."""
-        if self.from_stack or note.INPUT not in setting.notes:
+        if note.INPUT not in setting.notes:
             return self._setting(above, values, setting)
         path = inside(above, setting.key)
         resolved = self.had_outputs.get(path)
@@ -138,7 +165,7 @@ class Reader(Report):
         if value is INVALID:
             return INVALID
         if value is None:
-            if is_switch and setting.key in values and self.from_stack:
+            if is_switch and setting.key in values and not self.is_in_code(path):
                 fix = "set it to true, or remove the key"
                 error = ParseError("is empty, so it stays disabled", fix, "true")
                 self._remember(path, None, error, WARNING)
@@ -217,7 +244,9 @@ class Reader(Report):
     def _check_address(self, path: str, text: str) -> None:
         if "://" in (expanded := with_variables(text)) and expanded != text:
             self.unexpanded[path] = text
-        elif _PASSWORD.match(f"{path} {text}") and self.from_stack and not self.is_secret(path):
+        elif _PASSWORD.match(f"{path} {text}") and not (
+            self.is_in_code(path) or self.is_secret(path)
+        ):
             fix = (
                 f"{set_command(path, secret=True)}, and change it if the stack file has been shared"
             )
@@ -304,6 +333,10 @@ class Reader(Report):
         probe = Reader()
         probe._setting("", {setting.key: value}, setting)
         return not any(probe.problems(may_exist=False))
+
+
+def _parsed_alone(setting: Setting, value: Any) -> Any:
+    return Reader(from_stack=False)._setting("", {setting.key: value}, setting)
 
 
 def _is_scalar(setting: Setting) -> bool:

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from oxide_components.common.formats.secret_patches import SecretPatch
-from oxide_components.errors import Problem
+from oxide_components.errors import Problem, is_argument
 from oxide_components.redaction import SECRET_TEXT, show
 from oxide_components.settings.policy import Verdict, assumed_history, fingerprint, judge
 
@@ -46,6 +46,8 @@ class Report:
         self.secret_keys = frozenset(secret_keys)
         self.from_stack = from_stack
         self.file = file or StackFile()
+        self.overridden: list[str] = []
+        """The paths at which a program's overrides replace the stack's values."""
         self.unexpanded: dict[str, str] = {}
         """
         The URLs that contain environment variables, as the user typed them, by the path of their
@@ -63,6 +65,9 @@ class Report:
 
     def is_secret(self, path: str) -> bool:
         return re.split(r"[.\[ ]", path, maxsplit=1)[0] in self.secret_keys
+
+    def is_in_code(self, path: str) -> bool:
+        return not self.from_stack or is_argument(path, self.overridden)
 
     def add(self, problem: Problem) -> None:
         """
@@ -135,8 +140,10 @@ class Report:
         `path`.
 
         Return "" if nothing has to be removed. Return None if the command must not be suggested,
-        because it would overwrite other values.
+        because it would overwrite other values or have no effect.
         """
+        if is_argument(path, self.overridden):
+            return None
         parts = list(_PART.finditer(path))
         key = parts.pop(0)[0] if parts else ""
         value = self.written.get(key) if parts else None
@@ -145,13 +152,17 @@ class Report:
         # Pulumi cannot set a part of a string or a secret: it replaces the whole value.
         if key in {*self.secret_keys, *self.texts}:
             return None
-        for part in parts:
-            if isinstance(value, bool):
-                return path[: part.start()]
-            if isinstance(value, list) and part["index"]:
-                value = dict(enumerate(value)).get(int(part["index"]))
-            elif isinstance(value, dict) and not part["index"]:
-                value = value.get(part["quoted"] or part["name"])
-            elif value is not None:
-                return None
-        return ""
+        return _obstacle_inside(value, parts)
+
+
+def _obstacle_inside(value: Any, parts: Iterable[re.Match[str]]) -> str | None:
+    for part in parts:
+        if isinstance(value, bool):
+            return part.string[: part.start()]
+        if isinstance(value, list) and part["index"]:
+            value = dict(enumerate(value)).get(int(part["index"]))
+        elif isinstance(value, dict) and not part["index"]:
+            value = value.get(part["quoted"] or part["name"])
+        elif value is not None:
+            return None
+    return ""

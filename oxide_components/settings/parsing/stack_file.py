@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -10,7 +10,7 @@ import yaml
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
-from oxide_components.config_commands import inside
+from oxide_components.config_commands import inside, is_within
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 _SUFFIXES: Final = ("yaml", "yml", "json")
@@ -44,6 +44,8 @@ class StackFile:
     """Names of the stacks that have a file in the same directory."""
     inherited: set[str] = field(default_factory=set)
     """The keys that Pulumi.yaml declares, and that the stack file does not set."""
+    defaults: dict[str, Any] = field(default_factory=dict)
+    """The values in Pulumi.yaml by path, except for the paths that the stack file sets."""
 
     @classmethod
     def read(cls, root: Path, stack: str, namespace: str) -> Self:
@@ -55,8 +57,12 @@ class StackFile:
         _, project = _load(root, "Pulumi")
         directory = root / str(value_at(project, "stackConfigDir") or "")
         file, content = _load(directory, f"Pulumi.{stack}")
+        defaults = {
+            str(path).removeprefix(f"{namespace}:"): project_default(entry)
+            for path, entry in (value_at(project, "config") or {}).items()
+        }
         if not isinstance(content, dict):
-            return cls()
+            return cls(defaults=defaults)
         texts = set(SETTINGS_BY_KEY)
         stack_file = cls(
             name=file.name,
@@ -64,6 +70,7 @@ class StackFile:
             outside={str(key): value for key, value in content.items() if key != "config"},
             stacks={path.stem.removeprefix("Pulumi.") for path in directory.glob("Pulumi.*.*")},
             inherited={str(key).partition(".")[0] for key in value_at(project, "config") or ()},
+            defaults=defaults,
         )
         config = _entries(go_yaml.compose_all(file.read_bytes())[0]).get("config")
         for name, node in _entries(config).items():
@@ -75,7 +82,22 @@ class StackFile:
                     texts.discard(key)
         return stack_file
 
+    def without(self, paths: Collection[str]) -> Self:
+        """Forget how the values at these paths were typed, because others replace them."""
+        mappings = {
+            mapping
+            for mapping in self.mappings
+            if not any(is_within(mapping, path) or is_within(path, mapping) for path in paths)
+        }
+        numbers = {
+            number: text
+            for number, text in self.numbers.items()
+            if not any(is_within(number, path) for path in paths)
+        }
+        return replace(self, mappings=mappings, numbers=numbers)
+
     def _walk(self, path: str, node: yaml.Node, *, in_text: bool = False) -> None:
+        self.defaults.pop(path, None)
         if isinstance(node, yaml.SequenceNode):
             for index, entry in enumerate(node.value):
                 self._walk(f"{path}[{index}]", entry, in_text=in_text)
@@ -91,6 +113,11 @@ class StackFile:
             # A string can contain a YAML mapping.
             with suppress(go_yaml.YAMLError, IndexError):
                 self._walk(path, go_yaml.compose_all(node.value)[0], in_text=True)
+
+
+def project_default(entry: Any) -> Any:
+    """Return the value of an entry under `config` in Pulumi.yaml. A mapping declares a key."""
+    return entry.get("value", entry.get("default")) if isinstance(entry, dict) else entry
 
 
 def project_in_working_directory(project: str) -> Path | None:

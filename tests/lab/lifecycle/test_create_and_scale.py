@@ -48,6 +48,19 @@ VOLUME: dict[str, Any] = {
         "csi": {"driver": "csi.hetzner.cloud", "volumeHandle": "1001"},
     },
 }
+OVERRIDES = """\
+import pulumi
+import pulumi_hcloud as hcloud
+
+# Its ID is unknown in the first preview.
+seed = hcloud.PlacementGroup("seed", type="spread").id
+token = pulumi.Output.secret(seed.apply(lambda number: f"planted-token-{number}"))
+overrides = {
+    "admin_cidrs": [seed.apply(lambda _: "127.0.0.0/9")],
+    "deletion_protection": False,
+    "talos": {"patches": {"control_planes": [{"machine": {"env": {"TOKEN": token}}}]}},
+}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -309,6 +322,31 @@ def test_documented_commands_work_as_printed(stack: Stack) -> None:
     settings.write_text(saved)
 
     assert not failures, "\n".join(failures)
+
+
+def test_a_program_with_overrides_still_follows_the_stack(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text().replace("load_config()", "load_config(overrides=overrides)")
+    program.write_text(OVERRIDES + text)
+    stack.set("workers", 6)
+
+    plan = stack.oxide("plan", "--json")
+    run = stack.up()
+    config = stack.oxide("config", "prod-cp-1")
+    diagnosis = " ".join(stack.diagnose().stdout.split())
+    stack.log += plan.stdout + config.stdout + diagnosis
+
+    steps = {step["node"]: step["effect"] for step in json.loads(plan.stdout)["nodes"]}
+    assert steps.pop("prod-worker-6") == "created"
+    assert list(steps) == NODES[:3]
+    assert "oxide:adminCidrs: is ignored" in plan.stdout
+    assert "oxide:adminCidrs: is ignored" in run.text
+    assert len(stack.ready_nodes()) == 9
+    assert stack.outputs()["adminCidrs"] == ["127.0.0.0/9"]
+    assert re.search(r"env:\n.*'\[secret\]'", config.stdout), config.stderr
+    assert "set overrides.deletion_protection to true" in diagnosis
+    assert "pulumi config set talosVersion" in diagnosis
+    assert "planted-token" not in stack.log + stack.state()
 
 
 def test_no_secret_is_in_the_state_or_in_anything_that_was_printed(stack: Stack) -> None:

@@ -27,6 +27,12 @@ oxide.CiliumRelease = lambda name, args: printed_release(name, chart | args)
 """
 """The lab can neither download a chart nor look up a public IP address."""
 
+OFFICE = """
+import pulumi
+
+pulumi.export("cidrs", ["127.0.0.0/9"])
+"""
+
 EXPORTS = """
 for name, value in cluster.outputs.items():
     pulumi.export(name, value)
@@ -89,6 +95,23 @@ def test_settings_in_code_and_a_pool_in_another_stack(new_stack):
     pool.ok("up", "--yes")
 
     _assert_created(stack, stack.outputs(), 7)
+
+
+def test_overrides_from_another_stack(new_stack):
+    office = new_stack("office-sample")
+    (office.project / "__main__.py").write_text(OFFICE)
+    office.ok("up", "--yes")
+    stack = new_stack("overrides-sample", controlPlanes=1, workers=1, podCidr=str(POD_CIDR))
+    stack.unset("adminCidrs")
+    (program,) = code(look_up("docs/project.md#overriding-some-settings"), "python")
+    program = program.replace("office/prod", f"oxide/{office.name}")
+    (stack.project / "__main__.py").write_text(program)
+
+    stack.ok("up", "--yes")
+
+    _assert_created(stack, stack.outputs(), 2)
+    assert stack.outputs()["adminCidrs"] == ["127.0.0.0/9"]
+    assert "warning" not in stack.ok("preview", "--expect-no-changes").text
 
 
 def test_several_clusters(new_stack):
