@@ -18,6 +18,7 @@ from oxide_components.engine.component import computed, unknown_if_skipped
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
+from oxide_components.errors import reads_stack
 from oxide_components.own_command import spelled
 from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
 from oxide_components.provider.addons.chart_objects import ChartObject, chart_objects
@@ -130,7 +131,7 @@ class Addons:
         enabled = [self._config.cilium, *self._config.addons.enabled]
         values = [input_of(chart, lambda own: own.values) for chart in enabled]
         # A Python program's values are always stored as secrets, but its messages show them.
-        is_secret = "addons" in self._config.secret_keys and self._config.form == "stack"
+        is_secret = "addons" in self._config.secret_keys and reads_stack(self._config.form)
         objects = computed(
             partial(_objects, enabled, is_secret=is_secret), self._deleting_classes, *values
         )
