@@ -46,10 +46,12 @@ def warn_of_unread_settings(
                 parent,
             )
     if paths and is_new:
+        fix = "pass them as arguments (docs/reference.md)"
+        if config.form == "cluster":
+            fix += ", or read them with oxide.load_config(overrides=...) (docs/project.md)"
         pulumi.log.warn(
             "These settings of the stack differ from what the program passes to the cluster "
-            f"{config.cluster_name}: {', '.join(paths)}. To apply them, pass them as arguments "
-            '(docs/reference.md), or use oxide.Cluster("cluster", oxide.load_config()).',
+            f"{config.cluster_name}: {', '.join(paths)}. To apply them, {fix}.",
             parent,
         )
 

@@ -6,7 +6,7 @@ import shutil
 import pytest
 import yaml
 
-from oxide_components import ClusterConfig, testing
+from oxide_components import Cluster, ClusterConfig, testing
 from oxide_components.components.assembly.unread_settings import differing_settings
 from oxide_components.engine.history import PREVIOUS_HISTORY
 from tests.support import ROOT
@@ -47,6 +47,15 @@ def test_only_the_first_update_warns_of_unread_settings(tmp_path):
 
     assert _paths(first.warnings) == ["workers, talos.workloadIsolation"]
     assert _paths(second.warnings) == []
+    assert "oxide.Cluster" not in str(first.warnings)
+
+
+@pytest.mark.slow
+def test_a_cluster_with_arguments_is_told_of_overrides():
+    stack = testing.run(lambda: Cluster("c", {"workers": 0}), config={"workers": 5})
+
+    assert _paths(stack.warnings) == ["workers"]
+    assert "oxide.load_config(overrides=" in str(stack.warnings)
 
 
 @pytest.mark.parametrize(
