@@ -32,7 +32,8 @@ def stack_config(folder: Path | None, stack: str | None, given: Mapping[str, Any
         file = folder / project.get("stackConfigDir", "") / f"Pulumi.{stack}.yaml"
         if not file.exists():
             raise pulumi.RunError(
-                f"stack: {stack} has no file {file}; name a stack of this project, or pass `config`"
+                f"stack: {stack} has no file {file}; name a stack of this project, or omit "
+                "`stack` to run without a file"
             )
         stored = _read(file).get("config") or {}
 

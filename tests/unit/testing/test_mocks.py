@@ -239,8 +239,8 @@ def test_the_config_is_read_from_the_project_and_stack_files(project: Path) -> N
     assert stack.named("cluster-csi").type == "kubernetes:helm.sh/v3:Release"
     assert stack.named("cluster-oxide").inputs["hcloud_token"] == "mock-secret"
     assert not any("plain text" in warning for warning in stack.warnings)
-    with pytest.raises(pulumi.RunError, match=r"stack: pord has no file .*Pulumi\.pord\.yaml"):
-        testing.run("__main__.py", stack="pord")
+    with pytest.raises(pulumi.RunError, match=r"pord has no file .*pord\.yaml; .* omit `stack`"):
+        testing.run("__main__.py", stack="pord", config={"workers": 2})
 
 
 def test_errors_are_raised_and_leave_nothing_behind(project: Path) -> None:
