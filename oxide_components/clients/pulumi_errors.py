@@ -95,7 +95,7 @@ def with_size_advice(reason: str) -> str:
         f"{reason}. The stack's settings are probably too large: Pulumi passes all of them in one "
         "environment variable, which Linux limits to 128 KiB. Remove the largest value from the "
         "stack file, and read it from a file in your program "
-        "(docs/project.md#passing-settings-in-code)"
+        "(docs/project.md#overriding-some-settings)"
     )
 
 
