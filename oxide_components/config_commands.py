@@ -17,6 +17,8 @@ def inside(path: str, key: str) -> str:
 
 def is_within(path: str, outer: str) -> bool:
     """Return whether a path is `outer`, or leads to a part of its value."""
+    # Some messages do not quote a key that has a dot.
+    path, outer = (re.sub(r'\["(.*?)"\]', r".\1", text).lstrip(".") for text in (path, outer))
     return path == outer or path.startswith((f"{outer}.", f"{outer}[", f"{outer} "))
 
 

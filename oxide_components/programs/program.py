@@ -53,7 +53,7 @@ class _LoadedConfig(ClusterConfig):
         # `with_values` and `dataclasses.replace` pass keywords.
         if changes:
             self._refuse()
-        vars(self).update(vars(config))
+        self.__dict__.update(vars(config))
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
         fail_program(

@@ -82,4 +82,4 @@ class Overrides:
         if setting:
             return bool(self._parse(setting, stored) != self._parse(setting, given))
         # Pulumi stores a secret number or boolean as a string.
-        return stored != given and stored != as_text(given)
+        return stored not in (given, as_text(given))

@@ -213,8 +213,10 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
     """
     values: dict[str, Any] = {}
     for name, value in args.items():
+        if "." in str(name):
+            raise ConfigError([f"{title}:{name}: is a path, not a key; use nested dictionaries"])
         try:
-            values[key_of(name)] = _as_json(value)
+            values[key_of(str(name))] = _as_json(value)
             continue
         except OxideError as error:
             reason = str(error)

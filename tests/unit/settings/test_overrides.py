@@ -128,6 +128,18 @@ def test_each_problem_names_where_its_value_was_given() -> None:
     assert trim.startswith("project:talos.filesystemTrim: ")
 
 
+@pytest.mark.parametrize(
+    "overrides",
+    [{"cilium": {"values": {"hubble.enabled": True}}}, {"talos.disk_encryption": True}, {1: 2}],
+)
+def test_a_key_that_is_not_a_word_is_named_as_an_override(overrides: Any) -> None:
+    (problem,) = _problems({"cilium": {"values": {"debug": {"enabled": True}}}}, overrides)
+
+    assert problem.startswith("overrides:")
+    assert "--path" not in problem
+    assert "pulumi config" not in problem
+
+
 def test_a_problem_of_the_stack_suggests_no_command_for_an_override() -> None:
     stack = {"cilium": {"values": {"gatewayAPI": {"enabled": True}}}}
 
