@@ -18,6 +18,7 @@ TYPE_NETWORK: Final = "oxide:index:Network"
 TYPE_FIREWALL: Final = "oxide:index:Firewall"
 TYPE_API_LOAD_BALANCER: Final = "oxide:index:ApiLoadBalancer"
 TYPE_CONTROL_PLANE: Final = "oxide:index:ControlPlane"
+TYPE_OPERATIONS: Final = "oxide:index:Operations"
 TYPE_WORKER_POOL: Final = "oxide:index:WorkerPool"
 TYPE_CILIUM_RELEASE: Final = "oxide:index:CiliumRelease"
 

@@ -6,7 +6,7 @@ declares the resources.
 """
 
 from collections.abc import Mapping
-from typing import Any, Final, cast
+from typing import Any, cast
 from weakref import WeakKeyDictionary
 
 import pulumi
@@ -17,25 +17,13 @@ from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.worker_pool import WorkerPool, open_control_plane
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.program_end import has_ended, running_program
-from oxide_components.engine.program_end_check import require_program_end
+from oxide_components.engine.program_end import running_program
 from oxide_components.provider.hetzner.ownership import labelled
-from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
 from .context import Assembly
 from .pool_aliases import following
 from .specs import LINKS, Specs
-
-_PROGRAM_TIMEOUT: Final = 10.0
-"""
-How long one call may block the user's program before the update starts anyway, in seconds.
-
-Without a limit, the update would deadlock if the call waits for one of the cluster's resources.
-"""
-
-_LONGEST_PROGRAM: Final = 300.0
-"""The same limit for all calls together, because a program may poll for such a resource."""
 
 _names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
 """
@@ -50,7 +38,6 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
 
     Raises one RunError that lists the problems of all components.
     """
-    require_program_end()
     title = f"CiliumRelease {cilium_name}"
     plane = open_control_plane(title, cilium_spec)
     account = account_of(plane.options)
@@ -71,7 +58,6 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
         **links,
         control_plane=plane,
         pools=pools,
-        pools_so_far=_pools_so_far(plane, config),
     )
     return cluster
 
@@ -89,20 +75,3 @@ def _claim_name(name: str, plane: ControlPlane) -> None:
             f"{plane.title}:cluster_name: {name} is also the name of the cluster of {owner}; "
             "set a different cluster_name for each cluster"
         )
-
-
-def _pools_so_far(plane: ControlPlane, config: ClusterConfig) -> pulumi.Output[list[str] | None]:
-    """
-    Return an output that is None once the program has ended, and so has declared all its pools.
-
-    The output fails if the program fails, or declares a `WorkerPool` after the `CiliumRelease`.
-    Such an error would not stop Pulumi from deploying the earlier resources, among them a `Roster`
-    that removes the pool's nodes. If the end is not certain, the output names the declared pools.
-    """
-
-    def pools(is_over: bool) -> list[str] | None:
-        if plane.order_error:
-            raise plane.order_error
-        return None if is_over else [pool.name for pool in config.pools[1:]]
-
-    return has_ended(stuck_after=_PROGRAM_TIMEOUT, timeout=_LONGEST_PROGRAM).apply(pools)

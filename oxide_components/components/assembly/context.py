@@ -49,8 +49,6 @@ class Assembly:
     pools: Sequence[tuple[WorkerPool, WorkerPoolConfig]]
     depends_on: Any = None
     """The resource option of a `Cluster`."""
-    pools_so_far: pulumi.Output[list[str] | None] | None = None
-    """In a composed cluster: resolves once the program can declare no further pool."""
 
     # The results of earlier steps, which `declare_cluster` sets.
     identity: ClusterIdentity = field(init=False)
@@ -76,6 +74,12 @@ class Assembly:
     @property
     def is_composed(self) -> bool:
         return self.image is not None
+
+    @property
+    def empty_pools(self) -> list[str] | None:
+        """The pools that a composed cluster declares with a count of 0. None if there are none."""
+        names = [settings.name for _, settings in self.pools if not settings.most]
+        return names if names and self.is_composed else None
 
     @cached_property
     def safe_defaults(self) -> pulumi.Output[Sequence[str]]:

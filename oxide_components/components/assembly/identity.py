@@ -46,7 +46,7 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
         options = options.merge(pulumi.ResourceOptions(depends_on=[checked]))
     props = replace(
         resource_args.identity(config, profiles),
-        pools_so_far=cast_input(cluster.pools_so_far),
+        empty_pools=cluster.empty_pools,
         history="" if _has_own_check(cluster) else cast_input(first_history(config)),
         unmet_needs="" if _has_own_check(cluster) else cast_input(unmet_needs(config)),
         is_restore=_is_restore(config),

@@ -1,17 +1,15 @@
 """The parent of the cluster-wide resources in a cluster that is composed of separate components."""
 
 from copy import copy
-from typing import Any, Final
+from typing import Any
 
 import pulumi
 
-from oxide_components.common.facts.naming import TYPE_CONTROL_PLANE
+from oxide_components.common.facts.naming import TYPE_CONTROL_PLANE, TYPE_OPERATIONS
 from oxide_components.engine.component import computed
 from oxide_components.engine.scope import Scope
 
 from .part import Part
-
-_TYPE: Final = "oxide:index:Operations"
 
 
 class Operations(pulumi.ComponentResource):
@@ -29,7 +27,7 @@ class Operations(pulumi.ComponentResource):
         given = plane.options or pulumi.ResourceOptions()
         aliases = [computed(_own_alias, alias) for alias in given.aliases or ()]
         own = pulumi.ResourceOptions(parent=given.parent, aliases=aliases)
-        super().__init__(_TYPE, name, {}, providers_of(plane).merge(own).merge(opts))
+        super().__init__(TYPE_OPERATIONS, name, {}, providers_of(plane).merge(own).merge(opts))
         self.scope = Scope(self, f"{name}-")
         self.register_outputs({})
 
@@ -37,10 +35,10 @@ class Operations(pulumi.ComponentResource):
 def _own_alias(of_plane: Any) -> Any:
     """Convert an alias of the `ControlPlane`, an `Alias` or a URN, to one of its `Operations`."""
     if isinstance(of_plane, str):
-        return of_plane.replace(f"{TYPE_CONTROL_PLANE}::", f"{_TYPE}::", 1)
+        return of_plane.replace(f"{TYPE_CONTROL_PLANE}::", f"{TYPE_OPERATIONS}::", 1)
     alias = copy(of_plane)
     if getattr(alias, "type_", None) == TYPE_CONTROL_PLANE:
-        alias.type_ = _TYPE
+        alias.type_ = TYPE_OPERATIONS
     return alias
 
 

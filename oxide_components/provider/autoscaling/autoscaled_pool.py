@@ -49,6 +49,7 @@ from oxide_components.provider.nodes.actions.cluster_node import ClusterNode, un
 from oxide_components.provider.nodes.actions.readiness import DOWN_AFTER
 from oxide_components.provider.nodes.inputs import ChangeInputs
 from oxide_components.provider.nodes.loop import await_others
+from oxide_components.provider.nodes.omitted_pools import is_composed, omission_error
 from oxide_components.provider.nodes.rescheduling import (
     Change,
     LeftBehindError,
@@ -64,6 +65,7 @@ from oxide_components.provider.nodes.user_conditions import (
     wait_for_conditions,
     warn_of_conditions,
 )
+from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.provider.teardown.stack_objects import destroys_cluster
 
 from . import autoscaler_groups
@@ -352,7 +354,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         def nodes() -> list[AutoscaledNode]:
             return [AutoscaledNode(api, props, server) for server in props.servers()]
 
-        _refuse_protected(props.servers())
+        servers = props.servers()
+        _refuse_omitted(props, servers)
+        _refuse_protected(servers)
         with _one_removal:
             change = Change(ended_groups=[props.id])
             refuse_left_behind(api, [node.name for node in nodes()], change, props.urn)
@@ -381,6 +385,15 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                     node.wait_before_removal()
                     _drain_for_removal(node, change)
                     node.remove()
+
+
+def _refuse_omitted(props: AutoscaledPoolProps, servers: Sequence[BoundServer]) -> None:
+    """Keep a composed cluster's servers, unless this run has seen the pool's count of 0."""
+    is_emptied = props.pool in (Handovers.of(props).empty_pools() or ())
+    if is_emptied or not (servers and is_composed(props.urn)):
+        return
+    if not destroys_cluster(props.urn, props.cluster_name):
+        raise OxideError(omission_error(props.pool))
 
 
 def _drain_for_removal(node: AutoscaledNode, change: Change) -> None:

@@ -46,7 +46,7 @@ from .refusals import (
     change_refusal,
     gateway_api_refusal,
     lower_generation,
-    undeclared_pools,
+    omitted_pools_refusal,
 )
 from .taken_names import other_stack_warning, taken_refusal
 from .temporary_address import detection_refusal, temporary_cidrs
@@ -85,7 +85,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         if olds and olds.uid:
             Handovers.of(news).record_uid(olds.uid)
         reasons = [change_refusal(olds, news), lower_generation(olds, news)] if olds else []
-        reasons.append(undeclared_pools(olds, news))
+        reasons.append(omitted_pools_refusal(olds, news))
         if too_old := too_old_refusal(news):
             reasons.append(too_old)
         elif olds is None or olds.versions != news.versions:

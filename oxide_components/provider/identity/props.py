@@ -45,8 +45,8 @@ class IdentityProps(ValidatedProps):
     gateway_api: str | None = None
     admin_cidrs: Sequence[str] | None = None
     uid: str | None = None
-    pools_so_far: Sequence[str] | None = None
-    """The declared pools of a composed cluster, if its program may declare more. Otherwise None."""
+    empty_pools: Sequence[str] | None = None
+    """The pools that a composed cluster declares with a count of 0."""
 
     @property
     def id(self) -> str:

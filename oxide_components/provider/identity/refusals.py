@@ -8,7 +8,7 @@ from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_known
 from oxide_components.provider.addons.gateway_api import new_cluster_reason, unavailable_reason
 from oxide_components.provider.hetzner.conflicts import conflicts
-from oxide_components.provider.nodes.resources.roster_refusals import undeclared_refusal
+from oxide_components.provider.nodes.omitted_pools import is_composed, omission_refusal
 from oxide_components.settings.helm_switches import POD_ROUTES
 
 from .props import SETTING, IdentityProps
@@ -69,12 +69,17 @@ def _shown(value: object) -> object:
     return value if is_known(value) else "a value that is not known until the update"
 
 
-def undeclared_pools(olds: IdentityProps | None, news: IdentityProps) -> str | None:
-    """Return an error if a pool would be removed although the program may still declare it."""
-    if news.pools_so_far is None or not (olds and olds.node_profiles):
+def omitted_pools_refusal(olds: IdentityProps | None, news: IdentityProps) -> str | None:
+    """Reject the omission of a composed cluster's pool before the run changes anything."""
+    if not (olds and olds.node_profiles and is_composed(news.urn)):
         return None
-    before = {profile["pool"] for profile in json.loads(unpack(olds.node_profiles))}
-    return undeclared_refusal(before, news.pools_so_far)
+    omitted = _pools(olds) - _pools(news) - {*(news.empty_pools or ())}
+    return omission_refusal(news.run, olds.cluster_name, omitted)
+
+
+def _pools(props: IdentityProps) -> set[str]:
+    """Return the pools that can have nodes."""
+    return {profile["pool"] for profile in json.loads(unpack(props.node_profiles))}
 
 
 def lower_generation(olds: IdentityProps, news: IdentityProps) -> str | None:

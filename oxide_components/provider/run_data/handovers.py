@@ -18,6 +18,8 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 |                  |                          | a drain still waits for an unregistered node.    |
 | removed          | `Roster.diff`            | Every node counts as a member, and               |
 |                  |                          | `deletion_blocks` keeps every server.            |
+| empty_pools      | `Roster.diff`            | An autoscaled pool of a composed cluster keeps   |
+|                  |                          | its nodes.                                       |
 | without_server   | `Roster.update`          | A node's first update announces a restart.       |
 |                  |                          | A starting node may be reported as down.         |
 | server_listing   | `Bootstrap.check`        | Nothing warns of a deleted or unrecorded server. |
@@ -78,6 +80,7 @@ class Handovers(ClusterData):
         self._older_records: dict[str, OlderRecord] = {}
         self._staying: Sequence[PlannedNode] | None = None
         self._removed: Set[str] | None = None
+        self._empty_pools: Set[str] | None = None
         self._without_server: Set[str] | None = None
         self._server_listing: ServerListing | None = None
         self._images: dict[str, bool] = {}
@@ -131,6 +134,14 @@ class Handovers(ClusterData):
     def removed(self) -> Set[str] | None:
         """Return the nodes that were removed from the settings, with or without a server."""
         return self._removed
+
+    def record_empty_pools(self, names: Iterable[str]) -> None:
+        with self._lock:
+            self._empty_pools = {*(self._empty_pools or ()), *names}
+
+    def empty_pools(self) -> Set[str] | None:
+        """Return the pools that a composed cluster declares with a count of 0."""
+        return self._empty_pools
 
     def record_without_server(self, names: Iterable[str]) -> None:
         with self._lock:

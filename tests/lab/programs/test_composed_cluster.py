@@ -89,9 +89,10 @@ def test_the_workers_scale_from_two_to_three(stack: Stack) -> None:
     [
         ((), "is not part of a complete cluster"),
         (('config.require("absent")',), "Missing required configuration variable"),
-        (("oxide.CiliumRelease", "oxide.WorkerPool"), "is declared after the CiliumRelease"),
+        (("raise SystemExit(0)",), "is not part of a complete cluster"),
+        (("oxide.CiliumRelease", "oxide.WorkerPool"), "The pool worker has nodes"),
     ],
-    ids=["no Cilium", "an error", "a late pool"],
+    ids=["no Cilium", "an error", "an exit with 0", "a late pool"],
 )
 def test_an_incomplete_program_changes_nothing_even_without_a_preview(
     stack: Stack, lines: tuple[str, ...], error: str
@@ -214,13 +215,18 @@ def test_new_secrets_are_rejected_even_without_a_preview(stack: Stack) -> None:
     assert [urn.rpartition("::")[2] for urn in secrets] == ["secrets"]
 
 
-def test_one_pool_can_replace_another(stack: Stack) -> None:
+def test_one_pool_replaces_another_only_with_the_line_that_the_error_prints(stack: Stack) -> None:
     program = stack.project / "__main__.py"
     text = program.read_text()
-    program.write_text(text.replace('WorkerPool("worker"', 'WorkerPool("other"'))
+    renamed = text.replace('WorkerPool("worker"', 'WorkerPool("other"')
+    program.write_text(renamed)
+    refused = stack.run("preview")
+    (line,) = {*re.findall(r"`(oxide\.WorkerPool.*)`", refused.text)}
+    program.write_text(renamed.replace("oxide.CiliumRelease", f"{line}\noxide.CiliumRelease"))
     planned = stack.planned()
     program.write_text(text)
 
+    assert refused.code != 0
     assert planned["create", SERVER] == planned["delete", SERVER] == len(WORKERS)
 
 

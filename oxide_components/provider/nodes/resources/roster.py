@@ -42,9 +42,9 @@ from .roster_props import RosterProps, new_nodes
 from .roster_quota import make_room, needs_room
 from .roster_refusals import (
     kind_refusal,
-    late_pool_refusal,
     move_refusal,
     name_refusal,
+    omitted_pools_refusal,
     project_refusal,
     protection_refusal,
     quorum_refusal,
@@ -70,7 +70,6 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             Handovers.of(olds).record_talosconfig(credentials.talosconfig)
         refusal = (
             taken_refusal(news)
-            or late_pool_refusal(olds, news)
             or project_refusal(olds, news)
             or kind_refusal(olds, news)
             or quorum_refusal(olds, news)
@@ -103,6 +102,9 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             superseded = _names(olds.with_server(olds.superseded or ()))
             deletion_blocks.block_deletion(news.run, (olds.names | superseded) - news.names)
             handovers.record_removed((olds.names | _names(olds.superseded)) - news.names)
+            if refusal := omitted_pools_refusal(olds, news):
+                raise OxideError(refusal)
+            handovers.record_empty_pools(news.empty_pools or ())
         closes_access = announce_closing(olds)
         if not (closes_access or _needs_update(olds, news)):
             return False

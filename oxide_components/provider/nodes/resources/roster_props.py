@@ -24,8 +24,8 @@ class RosterProps(ChangeInputs):
     subnet_id: str | None = None
     """For a joining pool: the workers' subnet, to check that the pool's token can access it."""
     autoscaled_pools: Sequence[str] = ()
-    pools_so_far: Sequence[str] | None = None
-    """The declared pools of a composed cluster, if its program may declare more. Otherwise None."""
+    empty_pools: Sequence[str] | None = None
+    """The pools that a composed cluster declares with a count of 0."""
     superseded: Sequence[PlannedNode] | None = None
     """Output: old workers, which `ReplacedWorkers` removes once the new workers are Ready."""
     leaving: Sequence[PlannedNode] | None = None

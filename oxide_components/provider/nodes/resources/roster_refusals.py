@@ -9,9 +9,11 @@ from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.config_commands import set_command
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.conflicts import conflicts
 from oxide_components.provider.hetzner.deletion_refusals import deletion_refusal
+from oxide_components.provider.nodes.omitted_pools import is_composed, omission_refusal
+from oxide_components.provider.nodes.servers import Servers
 
 from .roster_props import RosterProps, new_nodes
 
@@ -29,24 +31,27 @@ def taken_refusal(news: RosterProps) -> str | None:
     )
 
 
-def late_pool_refusal(olds: RosterProps, news: RosterProps) -> str | None:
-    """Repeat the check of `ClusterIdentity` for undeclared pools, which `--target` can skip."""
-    if news.pools_so_far is None:
-        return None
-    recorded = {node.pool for node in olds.planned}.union(olds.autoscaled_pools)
-    return undeclared_refusal(recorded, news.pools_so_far)
+def omitted_pools_refusal(olds: RosterProps, news: RosterProps) -> str | None:
+    """
+    Repeat the check of `ClusterIdentity`, which `--target` can skip.
 
-
-def undeclared_refusal(recorded: set[str], pools_so_far: Sequence[str]) -> str | None:
-    if not (missing := sorted(recorded - {naming.CONTROL_PLANE_POOL, *pools_so_far})):
+    `olds` must be the outputs: after a failed removal, only they still list the pool's nodes.
+    """
+    if not is_composed(news.urn):
         return None
-    return (
-        f"The program has not declared the pool {listed(missing)}, but may still do so: it is "
-        "blocked in a call, or runs code in a task, a thread or an `apply`. Nothing was changed. "
-        "To keep a pool, declare its WorkerPool before the CiliumRelease. To remove it, declare it "
-        "there with a count of 0 and without autoscale, run `pulumi up`, and then delete the "
-        "WorkerPool"
+    nodes = [*olds.planned, *_running(olds, olds.superseded or ())]
+    recorded = {node.pool for node in nodes}.union(olds.autoscaled_pools)
+    declared = {node.pool for node in news.planned}.union(
+        news.autoscaled_pools, news.empty_pools or ()
     )
+    return omission_refusal(news.run, olds.cluster_name, recorded - declared, nodes)
+
+
+def _running(props: RosterProps, nodes: Sequence[PlannedNode]) -> list[PlannedNode]:
+    """Leave out the nodes whose servers are gone, or are off because they were wiped."""
+    servers = Servers(props)
+    by_node = servers.by_node() if nodes and servers.are_known() else {}
+    return [node for node in nodes if node.name in by_node and by_node[node.name].status != "off"]
 
 
 def kind_refusal(olds: RosterProps, news: RosterProps) -> str | None:
