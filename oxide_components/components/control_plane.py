@@ -204,7 +204,7 @@ class ControlPlane(Part):
         *,
         after: Sequence[pulumi.Resource],
         upgrade_held: str,
-        pools_so_far: pulumi.Output[list[str] | None] | None = None,
+        empty_pools: Sequence[str] | None,
     ) -> None:
         """
         Declare the primary IPs, servers, etcd bootstrap and kubeconfig. For Oxide's internal use.
@@ -226,7 +226,7 @@ class ControlPlane(Part):
         self._declare_running_version(plan.shared, upgrade_held, [*self._after, *after])
         talosconfig = cast_input(self.talosconfig)
         rollout = replace(rollout, control_planes=self.endpoints, talosconfig=talosconfig)
-        self._declare_roster(plan, all_nodes, rollout, configs, pools_so_far)
+        self._declare_roster(plan, all_nodes, rollout, configs, empty_pools)
         self._declare_servers(plan, servers, primary_ips)
         bootstrap = self._declare_bootstrap(plan)
         self._declare_targets(plan, bootstrap)
@@ -306,21 +306,21 @@ class ControlPlane(Part):
         nodes: Sequence[PlannedNode],
         rollout: ChangeInputs,
         configs: pulumi.Output[Sequence[pulumi.Resource]],
-        pools_so_far: pulumi.Output[list[str] | None] | None,
+        empty_pools: Sequence[str] | None,
     ) -> None:
         pools = [pool.name for pool in plan.config.autoscaled_pools]
         props = RosterProps(
             **vars(rollout),
             nodes=nodes,
             autoscaled_pools=pools,
-            pools_so_far=cast_input(pools_so_far),
+            empty_pools=empty_pools,
         )
 
         async def prerequisites(declared: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
             resources = [self._running, *declared]
             for resource in resources:
                 await resource.urn.future()
-            # An `apply` can declare a pool after the end of the program, so check once more.
+            # The error of a late pool does not end the run if a thread or a task swallows it.
             if self.order_error:
                 raise self.order_error
             return resources

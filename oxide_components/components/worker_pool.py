@@ -136,8 +136,7 @@ def open_control_plane(title: str, args: Mapping[str, Any]) -> ControlPlane:
     if not isinstance(plane, ControlPlane):
         raise pulumi.RunError(f"{title}:control_plane: the argument must be a ControlPlane")
     if plane.identity:
-        # Store the error, so that it stops the whole update. The cluster's `Roster` resource was
-        # declared without this pool's workers, and would remove them if they exist.
+        # Store the error, so that it also stops the cluster's `Roster`, which lacks this pool.
         plane.order_error = pulumi.RunError(
             f"{title} is declared after the CiliumRelease that completes the cluster of "
             f"{plane.title}. Declare all WorkerPools first, and then one CiliumRelease"

@@ -51,7 +51,7 @@ def declare_control_planes(
         configs,
         after=[declare_cloud_cleanup(cluster)],
         upgrade_held=resource_args.pausing_setting(cluster.config),
-        pools_so_far=cluster.pools_so_far,
+        empty_pools=cluster.empty_pools,
     )
 
 
