@@ -15,7 +15,6 @@ from oxide_components.components.guards.update_warnings import with_update_warni
 from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.program_end import at_program_end
-from oxide_components.engine.program_end_check import require_program_end
 from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 
@@ -133,8 +132,6 @@ class Part(pulumi.ComponentResource):
         would delete the children that earlier runs created.
         """
         if self.identity is None:
-            # An unsupported SDK leaves a composed cluster incomplete. Report that cause instead.
-            require_program_end()
             raise pulumi.RunError(
                 f"{self.title} is not part of a complete cluster, so its resources cannot be "
                 "declared. Pass the Network, Firewall, Image and TalosSecrets to a ControlPlane. "
