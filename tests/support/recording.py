@@ -16,6 +16,7 @@ import pytest
 from pulumi.runtime import mocks, test
 
 from oxide_components import testing
+from oxide_components.engine.program_end import keeping_error
 from oxide_components.engine.stack_traces import limited_stack_traces
 from oxide_components.testing import Registration
 from oxide_components.testing.values import (
@@ -109,7 +110,9 @@ def run_program(build: Callable[[], object]) -> None:
 
     @test
     def run() -> None:
-        build()
+        # Report the program's error as in a real run, where the end of the stack keeps it.
+        with keeping_error():
+            build()
 
     run()
 

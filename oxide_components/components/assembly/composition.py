@@ -17,7 +17,7 @@ from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.worker_pool import WorkerPool, open_control_plane
 from oxide_components.engine.component import with_run_error
-from oxide_components.engine.program_end import running_program
+from oxide_components.engine.program_end import keeping_error, running_task
 from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.settings.outputs import hetzner_labels
 
@@ -32,6 +32,7 @@ The cluster names that each running program has used. Each name maps to the titl
 """
 
 
+@keeping_error()
 def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     """
     Validate the components that the spec of a `CiliumRelease` leads to, and return them.
@@ -68,7 +69,7 @@ def _claim_name(name: str, plane: ControlPlane) -> None:
 
     This happens easily, because the name of every cluster defaults to the stack's name.
     """
-    program = running_program()
+    program = running_task()
     owner = _names.setdefault(program, {}).setdefault(name, plane.title) if program else plane.title
     if owner != plane.title:
         raise pulumi.RunError(

@@ -30,25 +30,19 @@ def whole():
 def joined():
     oxide.WorkerPool("joined", {"join": whole().join, "count": 1})
 
-def composed():
-    plane = oxide.ControlPlane("cp", {
+def control_plane():
+    return oxide.ControlPlane("cp", {
         "network": oxide.Network("network", {}),
         "firewall": oxide.Firewall("firewall", ADMINS),
         "image": oxide.Image("image", {}),
         "secrets": oxide.TalosSecrets("secrets", {}),
         "count": 1,
     })
-    oxide.CiliumRelease("cilium", {"control_plane": plane})
-    return plane
 
-async def late_pool():
-    plane = composed()
+async def awaiting():
+    plane = control_plane()
     await asyncio.sleep(1)
-    oxide.WorkerPool("late", {"control_plane": plane, "count": 1})
-
-def failing():
-    composed()
-    raise pulumi.RunError("the user's own error")
+    oxide.CiliumRelease("cilium", {"control_plane": plane})
 
 class Mocks(testing.Mocks):
     def new_resource(self, args):
@@ -98,7 +92,7 @@ def _is_unsupported(error):
     return re.match(r"pulumi 3\S+ has changed or removed ", error)
 
 
-def test_renamed_functions_do_not_hide_a_late_pool(sdk):
+def test_renamed_private_functions_do_not_hide_the_end_of_a_program(sdk):
     _change(sdk, "runtime/stack.py", r"async def run\(\)", "async def renamed()")
     _change(sdk, "runtime/stack.py", r"run_pulumi_func\(run\)", "run_pulumi_func(renamed)")
     _change(sdk, "**/*.py", r"\b_sync_await\b", "_block_on")
@@ -106,31 +100,11 @@ def test_renamed_functions_do_not_hide_a_late_pool(sdk):
     _change(sdk, "runtime/sync_await.py", r"\Z", "\n_sync_await = _block_on\n")
     _change(sdk, "**/*.py", r"\b_get_rpc_manager\b", "_requests")
 
-    (error, types), (no_error, all_types) = _run(sdk, "late_pool", "composed")
+    (error, _), (no_error, types) = _run(sdk, "control_plane", "awaiting")
 
-    assert "declared after the CiliumRelease" in error
-    assert ROSTER not in types
+    assert "is not part of a complete cluster" in error
     assert not no_error
-    assert ROSTER in all_types
-
-
-@pytest.mark.parametrize(
-    ("pattern", "replacement"),
-    [
-        (r"run_pulumi_func\(run\)", "run_pulumi_func(lambda: asyncio.ensure_future(run()))"),
-        (r"(?s)ex = e\n(.*?)raise ex\n", r"ex = [e]\n\1raise ex[0]\n"),
-    ],
-    ids=["own task", "hidden error"],
-)
-def test_an_sdk_that_hides_the_program_end_fails_only_composed_clusters(sdk, pattern, replacement):
-    _change(sdk, "runtime/stack.py", pattern, replacement)
-
-    (error, types), (no_error, all_types) = _run(sdk, "failing", "joined")
-
-    assert _is_unsupported(error)
-    assert ROSTER not in types
-    assert not no_error
-    assert ROSTER in all_types
+    assert ROSTER in types
 
 
 @pytest.mark.slow

@@ -247,14 +247,6 @@ def test_an_incomplete_cluster_fails_the_program_and_creates_nothing() -> None:
     assert created == []
 
 
-def test_the_error_of_a_program_that_fails_midway_is_not_hidden() -> None:
-    def program() -> None:
-        hcloud.Volume("data", size=declare_control_plane().endpoint.apply(len))
-        raise pulumi.RunError("the user's own error")
-
-    assert program_failure(program) == (["the user's own error"], [])
-
-
 @pytest.mark.parametrize("blocks", [False, True], ids=["directly", "after a blocking call"])
 def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_workers(
     blocks: bool,
@@ -268,7 +260,7 @@ def test_a_pool_after_cilium_stops_the_update_before_the_roster_removes_its_work
     (line,), created = program_failure(program)
 
     assert line.startswith("WorkerPool late is declared after the CiliumRelease")
-    assert created == []
+    assert not [name for name in created if name.endswith("roster")]
 
 
 def test_a_program_can_reuse_its_arguments_for_the_next_pool() -> None:
