@@ -9,7 +9,7 @@ import gc
 import os
 import signal
 import sys
-import traceback
+import threading
 from typing import Final, NoReturn
 
 import pulumi
@@ -20,8 +20,8 @@ SHOWN: Final = 32
 
 def owns_process() -> bool:
     """Return whether Pulumi started this process for the program, and this is its main thread."""
-    *_, (outermost, _) = traceback.walk_stack(None)
-    return outermost.f_code.co_filename.endswith("pulumi-language-python-exec")
+    is_host = any(word.endswith("pulumi-language-python-exec") for word in sys.orig_argv)
+    return is_host and threading.current_thread() is threading.main_thread()
 
 
 def exit_on_interrupt() -> None:

@@ -50,3 +50,22 @@ def test_load_config_handles_sigint_unless_the_program_does(tmp_path, setup_line
     process = subprocess.run([sys.executable, host], capture_output=True, text=True)
 
     assert (process.returncode, process.stderr) == (code, "")
+
+
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [("pulumi-language-python-exec", ["True", "False"]), ("test_program.py", ["False", "False"])],
+)
+def test_only_the_main_thread_of_pulumis_host_owns_the_process(tmp_path, script, expected):
+    lines = [
+        "import sys, threading",
+        f"sys.path.insert(0, {str(ROOT)!r})",
+        "from oxide_components.engine.own_process import owns_process",
+        "print(owns_process())",
+        "threading.Thread(target=lambda: print(owns_process())).start()",
+    ]
+    (tmp_path / script).write_text("\n".join(lines))
+
+    output = subprocess.check_output([sys.executable, tmp_path / script], text=True)
+
+    assert output.split() == expected
