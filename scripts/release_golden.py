@@ -16,7 +16,6 @@ def main(version: str) -> None:
     """Write the golden files of a release."""
     checkout = str(Path(__file__).parents[1])
     for module, first in (
-        ("support.public_surface", [str(WHEELS[version])]),
         ("support.released_settings", [str(WHEELS[version])]),
         ("lab.helpers.released_state", []),
     ):

@@ -1,9 +1,8 @@
 """
-The releases whose programs and stacks must keep working.
+The releases whose stacks must keep working.
 
-`tests/releases` has each release's wheel. `tests/golden` has its public surface, its state, and
-its parsed settings if they differ from those of the previous release. `scripts/release_golden.py`
-writes them.
+`tests/releases` has each release's wheel. `tests/golden` has its state, and its parsed settings if
+they differ from those of the previous release. `scripts/release_golden.py` writes them.
 """
 
 from pathlib import Path
@@ -27,7 +26,7 @@ LAST: Final = VERSIONS[-1]
 
 
 def golden(version: str, part: str) -> Path:
-    """Path of a release's golden file: `surface`, `settings` or `state`."""
+    """Path of a release's golden file: `settings` or `state`."""
     return GOLDEN / f"released-{version}-{part}.json"
 
 
