@@ -44,7 +44,7 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated collect-soak vet venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-lab test-lowest test-go bench acceptance
+.PHONY: help install install-all install-emulated collect-soak vet venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-lowest test-go bench acceptance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -102,10 +102,6 @@ soak: $(if $(filter real,$(PARTS)),install-all,install-emulated) ## Run the long
 	    $(PYTEST) --hypothesis-seed=$$OXIDE_SOAK $(if $(filter real,$(part)),$(REAL),$(EMULATED)) $(SOAK_$(part)) \
 	    || failed="$$failed $(part)";) \
 	  test -z "$$failed" || { echo "Failed parts:$$failed" >&2; exit 1; }
-
-test-lab: install-all ## Run only the lab tests, with real nodes if this machine supports them
-	@$(PYTEST) $(REAL) tests/lab
-	@$(PYTEST) $(EMULATED) tests/lab lab/tests
 
 test-lowest: venv ## Run the quick tests with the lowest allowed version of each direct dependency
 	@$(PYTHON) -m uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
