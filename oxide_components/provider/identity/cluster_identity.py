@@ -48,6 +48,7 @@ from .refusals import (
     lower_generation,
     omitted_pools_refusal,
 )
+from .standalone_state import standalone_refusal
 from .taken_names import other_stack_warning, taken_refusal
 from .temporary_address import detection_refusal, temporary_cidrs
 
@@ -102,7 +103,9 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             _warn_of_gateway_outage(olds, news)
         reasons += need_refusals(olds, news)
         if olds is None:
-            reasons.append(taken_refusal(news.run, news.cluster_name))
+            reasons.append(
+                standalone_refusal(news.urn) or taken_refusal(news.run, news.cluster_name)
+            )
         reasons.append(detection_refusal(olds, news))
         reasons += [*address_conflicts(olds, news), gateway_api_refusal(olds, news)]
         return list(filter(None, reasons))
