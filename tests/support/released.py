@@ -42,3 +42,10 @@ MOVED_TO_NODE = (
     *("private_address", "public_address", "server_id", "skip_nodes"),
 )
 """Inputs of `NodeConfig` until 0.3.0. `Node` has them too, and now applies the config."""
+
+
+def standalone_steps() -> str:
+    """Return the changelog's entry that moves standalone components to the composed form."""
+    entries = (ROOT / "CHANGELOG.md").read_text().split("\n- ")
+    (entry,) = (entry for entry in entries if "python3 migrate_standalone.py" in entry)
+    return entry
