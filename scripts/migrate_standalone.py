@@ -472,7 +472,8 @@ def migrate_cluster(state: State, plane: Resource, given: dict[str, Any]) -> lis
     set_properties(state.provider(cluster.roster), oxide_version="0.15.0")
 
     report = [
-        f"The cluster {cluster.name} is now composed. Its program needs these components:",
+        f"Moved the records of the cluster {cluster.name} to their places in a composed cluster:",
+        "its identity, workers, Cilium release and any API load balancer. Its program needs:",
         f"  ControlPlane {name}: cluster_name {cluster.name}, count {len(cluster.control_planes)}",
     ]
     for pool in cluster.pools:
@@ -511,9 +512,7 @@ def read_export(file: Path) -> dict[str, Any]:
     except ValueError:
         export = None
     if not (isinstance(export, dict) and "deployment" in export):
-        raise RefusedError(
-            f"{file} is not an exported state. Run `pulumi stack export --file {file}`"
-        )
+        raise RefusedError(f"{file} is not the output of `pulumi stack export`")
     return export
 
 
@@ -540,7 +539,8 @@ def main(arguments: list[str] | None = None) -> None:
     with open(descriptor, "w", encoding="utf-8") as file:
         json.dump(export, file, indent=4)
     print(*report, sep="\n")
-    print(f"Wrote {options.composed}. Keep {options.standalone} until `pulumi up` has succeeded.")
+    print(f"Wrote {options.composed}, for `pulumi stack import`.")
+    print(f"Keep {options.standalone} until `pulumi up` has succeeded.")
 
 
 if __name__ == "__main__":

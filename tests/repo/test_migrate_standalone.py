@@ -269,7 +269,7 @@ def test_the_command_writes_a_private_file_once(tmp_path: Path) -> None:
     ("file", "reason"),
     [
         (LARGE, "again with --pod-cidr, --service-cidr, --node-cidr-mask-size\n"),
-        (Path(__file__), "is not an exported state"),
+        (Path(__file__), "is not the output of `pulumi stack export`"),
         (GOLDEN / "absent.json", "No such file"),
     ],
 )
