@@ -109,6 +109,10 @@ def _refusal(stack: Stack) -> str:
     return run.text
 
 
+def test_the_old_program_fails_and_changes_nothing(stack: Stack) -> None:
+    _refusal(stack)
+
+
 def test_the_new_program_stops_until_the_state_is_migrated(stack: Stack) -> None:
     shutil.copy(stack.project / "composed.py", stack.project / "__main__.py")
     assert "standalone components in CHANGELOG.md" in _refusal(stack)
