@@ -140,27 +140,6 @@ _MODULES = (
 )
 """The modules in which `__getattr__` searches for the names in `__all__`."""
 
-_REMOVED = (
-    "ApiLoadBalancer",
-    "ApiLoadBalancerArgs",
-    "CiliumModes",
-    "CiliumReleaseArgs",
-    "ClusterArgs",
-    "ClusterIdentity",
-    "ClusterIdentityArgs",
-    "ControlPlaneArgs",
-    "ExtraRule",
-    "FirewallArgs",
-    "LoadBalancerAccess",
-    "NetworkArgs",
-    "RosterNode",
-    "TaintArgs",
-    "TalosSecretsArgs",
-    "WorkerPoolArgs",
-    "cilium_values",
-)
-"""Names of Oxide 0.14. A program that uses one stops, and is told what to do."""
-
 # Hide `__getattr__` from type checkers. Otherwise they would accept any name, even a misspelled
 # one, as an attribute of this package.
 if not TYPE_CHECKING:
@@ -177,12 +156,12 @@ if not TYPE_CHECKING:
             for module in _MODULES:
                 if hasattr(imported := import_module(f".{module}", __name__), name):
                     return getattr(imported, name)
-        if name in _REMOVED:
-            # `from ... import` would discard the message of an AttributeError.
-            from .components.arguments.given import removed_name_error
+        message = f"module {__name__!r} has no attribute {name!r}"
+        if name.endswith("Args"):
+            from .errors import MIGRATION
 
-            raise removed_name_error(name)
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+            message += f". A component takes a dictionary, such as ControlPlaneSpec. {MIGRATION}"
+        raise AttributeError(message)
 
     def __dir__() -> list[str]:
         return sorted({*globals(), *__all__})

@@ -3,8 +3,6 @@
 from collections.abc import Mapping
 from typing import Any
 
-import pulumi
-
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import MIGRATION, Problem, refuse
@@ -28,10 +26,3 @@ def given_arguments(
         )
         with_run_error(refuse)(title, [problem])
     return args
-
-
-def removed_name_error(name: str) -> pulumi.RunError:
-    return pulumi.RunError(
-        f"oxide_components has no {name}; use the components and their types in docs/reference.md, "
-        f"such as ControlPlaneSpec. {MIGRATION}"
-    )

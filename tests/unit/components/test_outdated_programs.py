@@ -46,12 +46,7 @@ def test_an_output_with_a_handwritten_join_creates_nothing(count: int) -> None:
     assert created == []
 
 
-def test_a_removed_name_leads_to_the_migration() -> None:
-    with pytest.raises(pulumi.RunError, match=f"has no ClusterIdentity; .* {STEPS}"):
-        _ = oxide.ClusterIdentity
-    with pytest.raises(pulumi.RunError, match=f"has no ControlPlaneArgs; .* {STEPS}"):
-        from oxide_components import ControlPlaneArgs  # noqa: F401
-
-
-def test_a_misspelled_name_is_an_ordinary_error() -> None:
-    assert not hasattr(oxide, "Clustr")
+def test_an_args_type_leads_to_the_spec_and_the_migration() -> None:
+    assert not hasattr(oxide, "ControlPlaneArgs")
+    with pytest.raises(AttributeError, match=f"ControlPlaneSpec.* {STEPS}"):
+        _ = oxide.ControlPlaneArgs
