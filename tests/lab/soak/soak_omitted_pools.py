@@ -131,12 +131,33 @@ def test_a_program_with_an_omission_is_refused(
         ("--target", "**Roster**", "--target", "**db**", "--continue-on-error"),
         ("--target", "**::cp-burst-nodes", "--target-dependents"),
         ("--target", "**::db**", "--target-dependents"),
-        ("--exclude", "**Roster**", "--exclude", "**ClusterIdentity**"),
     ],
     ids=" ".join,
 )
 def test_no_option_removes_an_omitted_pool(stack: Stack, options: tuple[str, ...]) -> None:
     _harmless_up(stack, "cilium()", "--skip-preview", *options)
+
+
+@pytest.mark.parametrize(
+    ("end", "error"),
+    [
+        ("burst(); cilium()", "omitted-db-1 has not been removed from the cluster"),
+        ("db(); cilium()", "The pool burst has nodes"),
+    ],
+    ids=["fixed", "autoscaled"],
+)
+def test_a_run_that_excludes_both_checks_stops_at_the_deletion(
+    stack: Stack, end: str, error: str
+) -> None:
+    servers = _servers(stack)
+    excluded = ("--exclude", "**Roster**", "--exclude", "**ClusterIdentity**")
+    _write(stack, end)
+    run = stack.run("up", "--yes", "--skip-preview", *excluded)
+    _write(stack, COMPLETE)
+    stack.up()
+
+    assert error in run.text
+    assert _servers(stack) == servers
 
 
 @pytest.mark.parametrize(
