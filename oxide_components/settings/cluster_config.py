@@ -26,6 +26,7 @@ from oxide_components.redaction import SECRET_TEXT, without_credentials
 from .argument_messages import OVERRIDES, for_overrides, for_program, with_arguments
 from .catalogue import Catalogue, Hetzner
 from .checks.all_checks import problems, with_defaults
+from .checks.overridden_pools import omitted_pool_problems
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
 from .parsing.misplaced_keys import Misplaced, misplaced_keys
 from .parsing.reader import Reader
@@ -294,6 +295,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         names_of = partial(_server_names, stack=stack, overrides=overrides)
         reader.add_all([*_misplaced_problems(misplaced, values, names_of, catalogue), *others])
         reader.add_all(_hidden_warning(path, namespace) for path in reader.hidden)
+        if catalogue and "workerPools" in reader.hidden:
+            stored = Reader().settings(values, (), stack)
+            reader.add_all(omitted_pool_problems(stored, catalogue, settings))
         if reader.overridden:
             told = partial(for_overrides, overridden=reader.overridden)
         is_named = settings.given("cluster_name") is not INVALID

@@ -1,6 +1,7 @@
 """`load_config(overrides=...)` merges a program's arguments over the stack's settings."""
 
 import dataclasses
+import json
 import operator
 from typing import Any
 
@@ -10,13 +11,19 @@ import pytest
 import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.engine.wording import worded
+from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.outputs import pending_paths
+from oxide_components.settings.schema.declaration import from_program
+from tests.support.catalogue import OFFERS
 
 OFFICE = ["198.51.100.0/24"]
 SMALL = {"controlPlanes": 1, "workers": 0}
 SECRET = {"secure": "ciphertext"}
 """A value of the stack that `testing.run` decrypts to `mock-secret`."""
 BUCKET = {"endpoint": "https://s3.example.com", "bucket": "etcd", "accessKey": "id"}
+DB = {"name": "db", "count": 1}
+WEB = {"name": "web", "count": 1}
+AUTOSCALED = {"name": "burst", "autoscale": {"max": 2}}
 PATCH = {"machine": {"sysctls": {"vm.swappiness": "1"}}}
 
 
@@ -294,3 +301,35 @@ def test_the_provider_and_the_commands_name_only_overrides_as_arguments() -> Non
 def test_other_ways_to_change_a_setting_lead_to_overrides(attempt: Any) -> None:
     with pytest.raises(pulumi.RunError, match=r"use load_config\(overrides="):
         testing.run(lambda: attempt(oxide.load_config))
+
+
+@pytest.mark.parametrize(
+    ("stack", "overrides", "is_refused"),
+    [
+        ({"workerPools": [DB]}, {"worker_pools": [WEB]}, True),
+        ({"workerPools": [AUTOSCALED]}, {"worker_pools": [WEB]}, True),
+        ({"workerPools": [DB]}, {"worker_pools": [DB, WEB]}, False),
+        ({"workerPools": [DB]}, {"worker_pools": [DB | {"count": 0}]}, False),
+        ({"workerPools": [DB | {"name": "new"}]}, {"worker_pools": [WEB]}, False),
+        ({}, {"worker_pools": [WEB]}, False),
+    ],
+)
+def test_an_override_does_not_delete_a_pool_that_the_stack_still_lists(
+    monkeypatch: pytest.MonkeyPatch, stack: Any, overrides: Any, is_refused: bool
+) -> None:
+    servers = frozenset({"prod-cp-1", "prod-db-1", "prod-burst-7d1f0a"})
+    monkeypatch.setattr(Hetzner, "look", lambda *_: dataclasses.replace(OFFERS, servers=servers))
+    values = {key: json.dumps(value) for key, value in (SMALL | stack).items()}
+    given = from_program("overrides", overrides)
+
+    def parse() -> Any:
+        hetzner = Hetzner(token="planted", endpoint=None)
+        return oxide.ClusterConfig.parse(values, overrides=given, stack="prod", hetzner=hetzner)
+
+    if is_refused:
+        with pytest.raises(
+            oxide.ConfigError, match=r"overrides:worker_pools: .*prod-\S+ would be deleted"
+        ):
+            parse()
+    else:
+        assert parse().worker_pools
