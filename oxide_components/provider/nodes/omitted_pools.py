@@ -52,7 +52,8 @@ def omission_error(pool: str) -> str:
         f"The pool {pool} has nodes, but the program declares no such WorkerPool before the "
         "CiliumRelease. The nodes were not changed.\n"
         "  To keep the pool, declare it there, and not in an `apply`, a task or a thread. If you "
-        f'renamed it, set its argument "name": "{pool}".\n'
+        f'renamed it, set its argument "name": "{pool}", and add the alias that '
+        "`pulumi preview` then prints.\n"
         "  To remove the pool, which drains and erases its nodes:\n"
         "    1. Declare it there with only these arguments, where `plane` is your ControlPlane: "
         f'`oxide.WorkerPool("{pool}", {{"control_plane": plane, "count": 0}})`\n'
