@@ -6,12 +6,15 @@ for all Outputs. If that goes unnoticed, a timeout takes its place.
 """
 
 import asyncio
+import inspect
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, TypeVar
 
+import grpc
 import pulumi
 from pulumi.runtime.stack import run_in_stack, wait_for_rpcs
 
@@ -19,13 +22,16 @@ from .program_data import program_data
 
 _T = TypeVar("_T")
 
+_LIBRARIES = (*asyncio.__path__, *grpc.__path__, *pulumi.__path__, str(Path(__file__).parents[1]))
+"""The path of `pulumi` is also a prefix of those of the providers' SDKs."""
+
 
 def at_program_end(
     function: Callable[[], _T], *, or_when: Callable[[], bool] = bool, timeout: float = 10.0
 ) -> pulumi.Output[_T]:
     """
-    Call `function` when the program's own code and the caller's task have finished, and return the
-    result as an Output.
+    Call `function` when the program's own code and its tasks have finished, and return the result
+    as an Output.
 
     An ordinary `apply` can run too early, because a blocking call such as `hcloud.get_image` runs
     the event loop in the middle of the program. A program that awaits gets `timeout` seconds,
@@ -45,7 +51,8 @@ def at_program_end(
     async def call() -> _T:
         end = time.monotonic() + timeout
         while not or_when() and (unfinished := _unfinished(caller)):
-            if time.monotonic() > end and not _is_blocked(unfinished):
+            is_over = outcome.get("error") or time.monotonic() > end
+            if is_over and not _is_blocked(unfinished):
                 break
             await asyncio.sleep(0.01)
         try:
@@ -98,10 +105,19 @@ def _unfinished(caller: asyncio.Task[Any] | None) -> asyncio.Task[Any] | None:
     """Return a task that may still declare resources, or None."""
     if caller and not caller.done() and not _awaits(caller, wait_for_rpcs):
         return caller
-    for task in asyncio.all_tasks() - {asyncio.current_task()}:
-        if _is_blocked(task) or (_awaits(task, run_in_stack) and not _awaits(task, wait_for_rpcs)):
-            return task
-    return None
+    others = asyncio.all_tasks() - {asyncio.current_task()}
+    running = (task for task in others if not _awaits(task, wait_for_rpcs))
+    return next(filter(_runs_program, running), None)
+
+
+def _runs_program(task: asyncio.Task[Any]) -> bool:
+    """The SDK does not wait for a task that the program has started, and deletes its resources."""
+    coroutine = task.get_coro()
+    if not inspect.iscoroutine(coroutine):
+        return False
+    is_library = coroutine.cr_code.co_filename.startswith(_LIBRARIES)
+    awaits_program = _awaits(task, run_in_stack) or coroutine.cr_code is asyncio.to_thread.__code__
+    return not is_library or awaits_program or _is_blocked(task)
 
 
 def _is_blocked(task: asyncio.Task[Any]) -> bool:

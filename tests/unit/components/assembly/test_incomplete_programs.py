@@ -14,7 +14,7 @@ import oxide_components as oxide
 from oxide_components import testing
 from oxide_components.components.base import part
 from tests.support import recording
-from tests.support.composed_cluster import compose, declare_control_plane
+from tests.support.composed_cluster import ADMINS, compose, declare_control_plane
 from tests.support.failed_program import finish_requests, program_failure
 
 pytestmark = pytest.mark.usefixtures("offline")
@@ -137,3 +137,47 @@ def test_a_pool_in_an_apply_stops_a_roster_that_has_not_started() -> None:
     assert "declared after the CiliumRelease" in line
     assert "c-cp-identity" in created
     assert not [name for name in created if name.endswith("roster")]
+
+
+@pytest.mark.parametrize("has_components", [True, False])
+def test_a_task_that_nothing_awaits_may_declare_a_pool_with_join(has_components: bool) -> None:
+    """If the run ended before it, Pulumi would delete the pool."""
+    tasks = []
+
+    async def declare_later(join: Any) -> None:
+        await asyncio.sleep(5)
+        oxide.WorkerPool("batch", {"join": join, "count": 1})
+
+    def program() -> None:
+        settings = {"admin_cidrs": ADMINS, "control_planes": 1, "workers": 0}
+        cluster = compose() if has_components else oxide.Cluster("c", settings)
+        tasks.append(asyncio.create_task(declare_later(cluster.join)))
+
+    assert testing.run(program).named("batch-roster")
+
+
+def test_a_task_that_nothing_awaits_may_declare_the_cilium_release() -> None:
+    tasks = []
+
+    async def declare_later(plane: oxide.ControlPlane) -> None:
+        await asyncio.sleep(0.5)
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+
+    def program() -> None:
+        tasks.append(asyncio.create_task(declare_later(declare_control_plane())))
+
+    assert testing.run(program).of_type(ROSTER)
+
+
+def test_a_failed_program_does_not_wait_for_its_tasks() -> None:
+    tasks = []
+
+    async def idle() -> None:
+        await asyncio.sleep(2 * TIMEOUT)
+
+    def program() -> None:
+        declare_control_plane()
+        tasks.append(asyncio.create_task(idle()))
+        raise ValueError("the user's own error")
+
+    _assert_fails_at_once(program, ValueError, "the user's own error")
