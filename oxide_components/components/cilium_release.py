@@ -96,12 +96,6 @@ class CiliumRelease(pulumi.ComponentResource):
         # after the cluster and has `retain_on_delete`.
         prefix = f"{cluster.config.cluster_name}-cilium" if cluster.is_composed else name
         retain = cluster.is_composed or None
-        self._declare(prefix, cluster, opts, retain)
-        return self
-
-    def _declare(
-        self, prefix: str, cluster: Assembly, opts: pulumi.ResourceOptions, retain: bool | None
-    ) -> None:
         warn_of_ignored_options(self, opts)
         config = cluster.config
         values = _values(cluster)
@@ -128,6 +122,7 @@ class CiliumRelease(pulumi.ComponentResource):
         self.status = helm_status.apply(lambda status: status.status if status else "unknown")
         self.values = pulumi.Output.from_input(values)
         self.register_outputs({"status": self.status, "values": self.values})
+        return self
 
     def _declare_metadata_policies(
         self, prefix: str, cluster: Assembly, opts: pulumi.ResourceOptions, retain: bool | None

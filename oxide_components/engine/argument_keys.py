@@ -21,7 +21,7 @@ def require_mapping(title: str, args: object) -> None:
 
 
 def unknown_arguments(
-    given: Iterable[str], known: Collection[str], fixes: Mapping[str, str] | None = None
+    given: Iterable[str], known: Collection[str], fixes: Mapping[str, str]
 ) -> Iterator[Problem]:
     """
     Yield a `Problem` for each argument name in `given` that is not in `known`.
@@ -32,4 +32,4 @@ def unknown_arguments(
     for name in (str(key) for key in given if key not in known):
         similar = difflib.get_close_matches(name, known, n=1, cutoff=0.75)
         fix = f"did you mean {similar[0]}?" if similar else f"use {', '.join(sorted(known))}"
-        yield Problem(name, "the argument", "does not exist", (fixes or {}).get(name, fix))
+        yield Problem(name, "the argument", "does not exist", fixes.get(name, fix))

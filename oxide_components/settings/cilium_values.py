@@ -67,8 +67,6 @@ def cilium_values(
     network_cidr: str,
     pod_cidr: str,
     modes: CiliumModes,
-    kubeprism_host: str = KUBEPRISM_HOST,
-    kubeprism_port: int = KUBEPRISM_PORT,
     user_values: Mapping[str, Any] | None = None,
     version: str = DEFAULT_CILIUM_VERSION,
 ) -> dict[str, Any]:
@@ -89,8 +87,8 @@ def cilium_values(
         "kubeProxyReplacement": True,
         # Without kube-proxy, the API's Service works only once Cilium runs. KubePrism does not need
         # it, and `components/machine_config/documents` enables it on the same port.
-        "k8sServiceHost": kubeprism_host,
-        "k8sServicePort": kubeprism_port,
+        "k8sServiceHost": KUBEPRISM_HOST,
+        "k8sServicePort": KUBEPRISM_PORT,
         # Autodetection would use the public interface, whose MTU is larger than the private
         # network's.
         "MTU": PRIVATE_NETWORK_MTU,

@@ -162,7 +162,7 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             if is_cluster_missing:
                 raise OxideError(_missing_cluster_refusal(props))
             if resource and props.kind == "server":
-                # Workers that join without credentials have no `Roster`.
+                # A pool with `join` that the program has dropped has no `Roster` in this run.
                 role = props.labels.get(naming.LABEL_ROLE)
                 require_removed(
                     props.run, props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE

@@ -17,7 +17,7 @@ def _fixed(setting: str, **options: Any) -> Any:
 
 @record
 class IdentityProps(ValidatedProps):
-    """The arguments of `ClusterIdentity`, and the values that its creation determines."""
+    """The inputs of `ClusterIdentity`, and the values that its creation determines."""
 
     cluster_name: str = _fixed("clusterName")
     network_cidr: str = _fixed("network.cidr")

@@ -46,7 +46,7 @@ def problems(
             file stores it in plain text.
     """
     checks: list[Callable[[Settings], Iterator[Problem]]] = [
-        lambda settings: parity_problems("controlPlanes", settings.control_planes),
+        _parity_problems,
         worker_pools.pool_problems,
         lambda settings: hetzner_label_problems("hetznerLabels", settings.hetzner_labels),
         partial(pool_layout.location_problems, offered=catalogue.locations if catalogue else None),
@@ -112,11 +112,12 @@ def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list
     return [problem for problem in further if problem not in reported]
 
 
-def parity_problems(path: str, count: int) -> Iterator[Problem]:
+def _parity_problems(settings: Settings) -> Iterator[Problem]:
     """Yield an error if the number of control planes is even."""
+    count = settings.control_planes
     if count % 2 == 0:
         reason = "is even, so etcd tolerates no more failures than with one control plane fewer"
-        yield Problem(path, str(count), reason, f"use {count - 1} or {count + 1}")
+        yield Problem("controlPlanes", str(count), reason, f"use {count - 1} or {count + 1}")
 
 
 def with_defaults(settings: Settings) -> Settings:
