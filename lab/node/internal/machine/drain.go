@@ -71,16 +71,27 @@ func (b *Boot) drain(ctx context.Context) error {
 		return fmt.Errorf("failed to cordon node %s: %w", name, err)
 	}
 
+	// Talos lists the pods once, so it ignores a replacement that tolerates the cordon.
+	var listed map[types.UID]bool
+
 	for {
 		list, err := client.CoreV1().Pods("").List(ctx, metav1.ListOptions{FieldSelector: "spec.nodeName=" + name})
 		if err != nil {
 			return err
 		}
 
+		if listed == nil {
+			listed = map[types.UID]bool{}
+
+			for i := range list.Items {
+				listed[list.Items[i].UID] = true
+			}
+		}
+
 		left := 0
 
 		for i := range list.Items {
-			if !evictable(&list.Items[i]) {
+			if !listed[list.Items[i].UID] || !evictable(&list.Items[i]) {
 				continue
 			}
 
