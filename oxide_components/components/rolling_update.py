@@ -103,19 +103,9 @@ def declare_node_updates(
         ),
         scope.options(depends_on=[roster, *_ends(nodes, turns)], deleted_with=cluster),
     )
-    return _kubernetes_upgrade(rollout, system, after=[finished], scope=scope) or [finished]
-
-
-def _kubernetes_upgrade(
-    rollout: ChangeInputs,
-    system: WantedSystem,
-    *,
-    after: Sequence[pulumi.Resource],
-    scope: Scope,
-) -> list[pulumi.Resource]:
-    """Declare the Kubernetes upgrade, if `system` has a Kubernetes version."""
+    # A pool with `join` leaves the Kubernetes upgrade to its cluster.
     if system.kubernetes_version is None:
-        return []
+        return [finished]
     props = KubernetesVersionProps(
         **vars(rollout),
         version=system.kubernetes_version,
@@ -124,7 +114,7 @@ def _kubernetes_upgrade(
         held=system.held(None),
         is_chosen=system.kubernetes_is_chosen,
     )
-    options = scope.options(depends_on=after)
+    options = scope.options(depends_on=[finished])
     return [KubernetesVersion(scope.name("kubernetes-version"), props, options)]
 
 

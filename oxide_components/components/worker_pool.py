@@ -89,17 +89,21 @@ class WorkerPool(Part):
             self._register(name, pool_options(name, plan, opts))
             declare_pool(self, plan, self.declare)
 
-    def declare(self, plan: PlannedPool) -> list[NodeInfo]:
-        """Declare the servers in index order. For Oxide's internal use."""
+    def declare(self, plan: PlannedPool, roster: pulumi.Resource) -> list[NodeInfo]:
+        """
+        Declare the servers in index order. For Oxide's internal use.
+
+        Each server depends on the `Roster`. If this component did, a destroy would delete the
+        workers before the control planes instead of in parallel.
+        """
         # An empty pool needs no image.
-        self.nodes = self._declare_servers(plan) if plan.pool.size else []
+        self.nodes = self._declare_servers(plan, roster) if plan.pool.size else []
         self.server_ids = pulumi.Output.all(*(node["server"].id for node in self.nodes))
         self.register_outputs({"server_ids": self.server_ids})
         return self.nodes
 
-    def _declare_servers(self, plan: PlannedPool) -> list[NodeInfo]:
-        roster = [plan.roster] if plan.roster else []
-        order = pulumi.ResourceOptions(depends_on=[*roster, *waits_for(plan.ordered_after)])
+    def _declare_servers(self, plan: PlannedPool, roster: pulumi.Resource) -> list[NodeInfo]:
+        order = pulumi.ResourceOptions(depends_on=[roster, *waits_for(plan.ordered_after)])
         options = pulumi.ResourceOptions.merge(self.options, order)
         servers = self._server_pool(plan).with_types(plan.nodes, options)
         nodes = []

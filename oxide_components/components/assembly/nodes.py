@@ -71,11 +71,10 @@ def declare_workers(cluster: Assembly) -> None:
             join=_join_before_upgrade(cluster),
             pool=resource_args.with_all_patches(cluster.config, settings),
             rdns=network.rdns if network.public_workers else None,
-            roster=cluster.control_plane.roster,
             ordered_after=[node["server"] for node in earlier_nodes],
             is_composed=cluster.is_composed,
         )
-        pool.declare(plan)
+        pool.declare(plan, cluster.control_plane.roster)
         if one_by_one and pool.nodes:
             earlier_nodes = pool.nodes
 

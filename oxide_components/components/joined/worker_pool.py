@@ -31,7 +31,7 @@ from oxide_components.settings.outputs import after_outputs
 from .config_check import check_config_first
 from .updates import record_ends
 
-_DeclareServers = Callable[[PlannedPool], Sequence[NodeInfo]]
+_DeclareServers = Callable[[PlannedPool, Roster], Sequence[NodeInfo]]
 
 ONLY_WITH_JOIN: Final = {
     "join": "remove either join or control_plane",
@@ -95,7 +95,7 @@ def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _Decla
                 depends_on=configs.output.apply(lambda declared: [running, *declared])
             ),
         )
-        nodes = declare_servers(replace(plan, join=join, roster=roster))
+        nodes = declare_servers(replace(plan, join=join), roster)
         configs.declare(nodes, rollout.cluster_name, system, scope)
     finished = declare_node_updates(
         # The first list is for control planes, and a pool has none.

@@ -43,13 +43,6 @@ class PlannedPool:
     pool: WorkerPoolConfig
     rdns: str | None = None
     """Reverse DNS name of public IPs, where {name} is the server name. None keeps Hetzner's."""
-    roster: pulumi.Resource | None = None
-    """
-    The `Roster`, on which each server depends.
-
-    If the pool component depended on it, a destroy would delete the workers before the control
-    planes instead of in parallel.
-    """
     ordered_after: Sequence[pulumi.Resource] = ()
     """Servers that are created first, so that they get priority if capacity or quota runs out."""
     skip_nodes: Sequence[str] = ()
