@@ -35,7 +35,7 @@ def schematic_id(schematic: str) -> str:
 EMPTY_SCHEMATIC: Final = schematic_id(schematic_of(()))
 """The ID of the schematic without extensions or kernel arguments."""
 
-VIRTUAL_EXTENSIONS: Final = frozenset({"schematic", "modules.dep"})
+VIRTUAL_EXTENSIONS: Final = frozenset({"schematic", "modules.dep", "embedded-config"})
 """Talos lists these among a node's extensions, although nobody can choose them."""
 
 
