@@ -97,8 +97,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     """
     memory: Mapping[str, float] = field(default_factory=dict)
     """Memory of each server type, in GB; empty if Hetzner did not answer."""
-    has_default_schematic: bool = field(default=False, compare=False)
-    """Whether neither `talos.extensions` nor `talos.schematicId` is set."""
+    schematic_source: Sequence[str] = field(default=(), compare=False)
+    """The value of `talos.schematicId` if that is set, or else those of `talos.extensions`."""
     form: Form = field(default="stack", compare=False)
     """How the settings were given. Messages name them accordingly."""
     catalogue: Catalogue | None = field(default=None, repr=False, compare=False)
@@ -315,11 +315,11 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         warned_of = _messages(warnings, namespace, told)
         cost = monthly_cost(settings, catalogue) if catalogue else None
         admin_cidrs = known(lambda: _admin_cidrs(settings), settings.given("admin_cidrs"))
-        is_default = known(lambda: not (given.talos.extensions or given.talos.schematic_id), False)
+        named_id = known(lambda: given.talos.schematic_id, "")
         return cls(
             **{**vars(settings), "admin_cidrs": admin_cidrs},
             network_zone=(catalogue.locations if catalogue else ZONES)[settings.location],
-            has_default_schematic=is_default,
+            schematic_source=(named_id,) if named_id else known(lambda: given.talos.extensions, ()),
             secret_keys=frozenset(secret_keys),
             form=reader.overridden or "stack",
             warnings=tuple(dict.fromkeys(warned_of.values())),

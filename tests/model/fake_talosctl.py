@@ -179,7 +179,9 @@ class FakeTalosctl:
         if words[0] == "machinestatus":
             return json.dumps({"spec": {"stage": "running" if server.has_booted else "booting"}})
         if words[0] == "extensions":
-            metadata = {"name": "schematic", "version": server.schematic}
+            # Without a schematic, the image is not from the Image Factory, and has one extension.
+            name = "schematic" if server.schematic else "zfs"
+            metadata = {"name": name, "version": server.schematic}
             return json.dumps({"spec": {"metadata": metadata}})
         assert words[0] == "staticpods", words
         pod = {"metadata": {"annotations": {CONFIG_VERSION_KEY: str(server.config_version)}}}

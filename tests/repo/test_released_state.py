@@ -46,6 +46,8 @@ REMOVED_INPUTS = frozenset(
         *(f"oxide:index:NodeConfig.{name}" for name in MOVED_TO_NODE),
         # It timed a warning about the passphrase, whose deletion is now refused.
         "oxide:index:CloudCleanup.is_protected",
+        # Without `schematic_source`, any schematic but the empty one counts as named by its ID.
+        "oxide:index:NodeConfig.has_default_schematic",
     }
 )
 """

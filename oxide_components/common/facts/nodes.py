@@ -68,9 +68,9 @@ class WantedNode:
     talos_version: str
     schematic_id: str = ""
     pins_schematic: bool = False
-    """Whether Oxide builds the image, so that the node must run exactly `schematic_id`."""
-    has_default_schematic: bool = False
-    """Whether the settings have neither `talos.extensions` nor `talos.schematicId`."""
+    """Whether Oxide builds the image, so that a new server must run exactly `schematic_id`."""
+    schematic_source: Sequence[str] = ()
+    """The value of `talos.schematicId` if that is set, or else those of `talos.extensions`."""
     is_held: bool = False
     """
     Whether the node must keep its current Talos version and schematic for now, for example because

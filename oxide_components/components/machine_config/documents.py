@@ -57,6 +57,8 @@ class ClusterFacts(Ranges):
     """Desired Talos version, for example v1.13.9."""
     schematic_id: str
     """ID of the Talos Image Factory schematic from which the nodes' image is built."""
+    schematic_source: NotRequired[Sequence[str]]
+    """The ID or the extensions in the cluster's settings. Default: none."""
     api_hostname: NotRequired[str | None]
     """
     Public DNS name of the Kubernetes API, which is added to the API server's certificate. Default:

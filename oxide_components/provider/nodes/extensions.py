@@ -1,127 +1,92 @@
-"""Keep a Talos upgrade from removing system extensions that the settings do not name."""
+"""
+Decides which Image Factory schematic a node gets when Talos is installed.
 
+A node keeps its own schematic, unless the settings name another by its ID, or list extensions that
+include it. A schematic is the node's own if it came with its image, and not from the settings.
+"""
+
+from dataclasses import replace
+from itertools import chain, combinations, islice
 from typing import Final
 
-from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
-from oxide_components.clients.talos.node_api import Extensions, TalosNode
-from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
+from oxide_components.clients.talos.node_api import Extensions
+from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC, schematic_id, schematic_of
 from oxide_components.common.facts.nodes import WantedNode
-from oxide_components.common.process.progress import log_warning
-from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError, listed
-from oxide_components.provider.run_data.caches import Outages
+from oxide_components.errors import OxideError
 
-from .inputs import NodeInputs
+from .journal import Do
 from .view import NodeView
 
-_TAG_LENGTH: Final = 8
-_NOTHING_UNNAMED: Final = "none"
-_REMOVAL: Final = f"To remove them, set it to {EMPTY_SCHEMATIC}"
+NOTHING_OWN: Final = "none"
+_WITHOUT_ID: Final = "custom"
+"""Stands for the extensions of an image that is not from the Image Factory."""
+
+_MOST_SUBSETS: Final = 2**16
 
 
-def may_have_unnamed(recorded: NodeView | None, wanted: WantedNode) -> bool:
-    """Return whether an installation may remove extensions that the user has not removed."""
-    if not wanted.has_default_schematic:
-        return False
-    if wanted.pins_schematic:
-        # With Oxide's image, the node can still have those of an earlier `talos.image`.
-        return recorded is not None and recorded.schematic == EMPTY_SCHEMATIC
-    if recorded is None or recorded.schematic in ("", EMPTY_SCHEMATIC):
-        return True
-    return recorded.talos_version != wanted.talos_version
+def with_extensions(node: NodeView, running: Extensions) -> NodeView:
+    return replace(node, schematic=running.schematic, own_schematic=_own_schematic(node, running))
 
 
-def loss_reason(name: str, running: Extensions) -> str | None:
-    """Return None if the node has nothing that the default schematic lacks."""
-    if not _has_any(running):
-        return None
-    if running.schematic:
-        lost = "the extensions and kernel arguments of its image"
-        fix = f"run `pulumi config set --path talos.schematicId {running.schematic}`"
-    else:
-        lost = f"its extensions ({listed(running.names)})"
+def _own_schematic(node: NodeView, running: Extensions) -> str:
+    recorded = node.recorded
+    is_unfinished_server = node.is_new or (recorded and recorded.schematic == "")
+    is_from_oxide = is_unfinished_server and node.wanted and node.wanted.pins_schematic
+    is_plain = running.schematic == EMPTY_SCHEMATIC or not (running.schematic or running.names)
+    if is_from_oxide or is_plain:
+        return NOTHING_OWN
+    if running.schematic and recorded and running.schematic == recorded.schematic:
+        return recorded.own_schematic or NOTHING_OWN
+    if node.journal and node.journal.own_schematic:
+        return node.journal.own_schematic
+    # A repair has no record, and a killed run leaves an old one. The config names an installer too.
+    has_earlier_config = not (node.is_new or Do.SET_INSTALLER in node.tried)
+    if has_earlier_config and f"installer/{running.schematic}:" in (node.config or ""):
+        return NOTHING_OWN
+    return running.schematic or _WITHOUT_ID
+
+
+def is_named_by_id(wanted: WantedNode) -> bool:
+    return wanted.schematic_id != schematic_id(schematic_of(wanted.schematic_source))
+
+
+def runs_own_schematic(node: NodeView) -> bool:
+    own = node.own_schematic
+    return bool(own) and (node.schematic or _WITHOUT_ID).startswith(own)
+
+
+def desired_schematic(node: NodeView, wanted: WantedNode) -> str | None:
+    is_unset = wanted.schematic_id == EMPTY_SCHEMATIC and not wanted.schematic_source
+    return node.schematic if is_unset and runs_own_schematic(node) else wanted.schematic_id
+
+
+def schematic_to_install(node: NodeView, wanted: WantedNode) -> str:
+    """Raise if the installation would remove something that the user has not removed."""
+    own = node.own_schematic
+    desired = desired_schematic(node, wanted) or ""
+    if own in ("", NOTHING_OWN) or is_named_by_id(wanted):
+        return desired
+    if desired.startswith(own) or _is_in_settings(own, wanted):
+        return desired
+    if own == _WITHOUT_ID:
+        lost = "the extensions of its image, which is not from the Image Factory"
         fix = "create a schematic with them at factory.talos.dev, and set talos.schematicId to it"
-    return (
-        f"talos.schematicId is not set, so installing Talos on {name} would remove {lost}. To keep "
-        f"them, {fix}. {_REMOVAL}. The setting applies to all nodes"
+    elif runs_own_schematic(node):
+        lost = f"extensions or kernel arguments of its schematic {node.schematic}"
+        fix = "add them to talos.extensions, or remove that setting"
+    else:
+        lost = "the extensions that it had before its unfinished change"
+        fix = f"set talos.schematicId to the schematic of its image, which starts with {own}"
+    raise OxideError(
+        f"{node.name} cannot get Talos {wanted.talos_version}: it would lose {lost}. To keep them, "
+        f"{fix}. To remove them from all nodes, run `pulumi config set --path talos.schematicId "
+        f"{wanted.schematic_id}`. Then run `pulumi up`"
     )
 
 
-def unnamed_tag(node: NodeView, running: Extensions) -> str:
-    """Return the journal's `unnamed_schematic` for an installation."""
-    if node.journal and node.journal.replaces_talos:
-        return node.journal.unnamed_schematic
-    named = node.recorded.schematic if node.recorded else None
-    if not _has_any(running) or (named and named == running.schematic):
-        return _NOTHING_UNNAMED
-    return running.schematic[:_TAG_LENGTH]
-
-
-def refuse_loss(node: NodeView, wanted: WantedNode, machine: TalosNode) -> None:
-    """Raise if the installation would remove extensions that the settings have never named."""
-    tag = node.journal.unnamed_schematic if node.journal else ""
-    is_from_oxide = wanted.pins_schematic and node.is_new
-    if is_from_oxide or tag == _NOTHING_UNNAMED or not may_have_unnamed(node.recorded, wanted):
-        return
-    running = machine.extensions()
-    if _has_any(running) and not running.schematic.startswith(tag):
-        raise OxideError(
-            f"talos.schematicId is not set, but {node.name} had extensions or kernel arguments "
-            f"before its unfinished change. To get them back, set it to the schematic that starts "
-            f"with {tag}: `talosctl -n NODE get extensions` shows it on an unchanged node. "
-            f"{_REMOVAL}"
-        )
-    if reason := loss_reason(node.name, running):
-        raise OxideError(reason)
-
-
-def preview_upgrade(
-    node: NodeInputs, before: NodeInputs, recorded: NodeView, wanted: WantedNode
-) -> None:
-    """Like `refuse_loss`. Only warn if the schematic may be the user's choice, as with `join`."""
-    is_guarded = may_have_unnamed(recorded, wanted)
-    if wanted.pins_schematic and not is_guarded:
-        return
-    running = _running_extensions(node, before)
-    if running is None or not _has_any(running):
-        return
-    if is_guarded:
-        raise OxideError(loss_reason(node.node_name, running))
-    if _is_replaced(running, recorded, wanted):
-        image = f"the schematic {running.schematic}" if running.schematic else "its own image"
-        log_warning(
-            node.urn,
-            f"{node.node_name} runs {image}, but the upgrade installs {wanted.schematic_id[:8]}..., "
-            "which may lack its extensions. To keep them, give the cluster a schematic that has "
-            "them (docs/talos.md#how-the-image-is-built)",
-        )
-
-
-def _running_extensions(node: NodeInputs, before: NodeInputs) -> Extensions | None:
-    """Return None if the node does not answer. `refuse_loss` then runs before its drain."""
-    outages = Outages.of(node)
-    if not (node.talosconfig and is_known(node.talosconfig)) or outages.is_talos_silent:
-        return None
-    try:
-        with Talosctl(node.talosconfig) as talosctl:
-            address = before.private_address
-            machine = TalosNode(talosctl, node.node_name, address, before.control_planes)
-            return machine.extensions(QUICK_API_TIMEOUT)
-    except OxideError:
-        outages.is_talos_silent = True
-        return None
-
-
-def _is_replaced(running: Extensions, recorded: NodeView, wanted: WantedNode) -> bool:
-    if not is_known(wanted.schematic_id):
-        return False
-    if not running.schematic:
-        # No ID shows whether the schematic has the same extensions as such an image.
-        return wanted.schematic_id == EMPTY_SCHEMATIC
-    is_named = running.schematic == recorded.schematic
-    return not is_named and running.schematic != wanted.schematic_id
-
-
-def _has_any(running: Extensions) -> bool:
-    return running.schematic != EMPTY_SCHEMATIC and bool(running.schematic or running.names)
+def _is_in_settings(own: str, wanted: WantedNode) -> bool:
+    """Compare IDs: the names of a node's extensions do not show its kernel arguments."""
+    names = wanted.schematic_source
+    subsets = chain.from_iterable(combinations(names, size + 1) for size in range(len(names)))
+    ids = (schematic_id(schematic_of(subset)) for subset in islice(subsets, _MOST_SUBSETS))
+    return any(id_.startswith(own) for id_ in ids)

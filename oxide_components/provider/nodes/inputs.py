@@ -40,7 +40,7 @@ class WantedSystem:
     """Talos version, such as v1.13.9."""
     schematic_id: str
     pins_schematic: bool = False
-    has_default_schematic: bool = False
+    schematic_source: Sequence[str] = ()
     kubernetes_version: str | None = None
     """Version without the `v` prefix. None if the nodes' component does not upgrade Kubernetes."""
     cilium_version: str = ""

@@ -7,7 +7,7 @@ Kubernetes API and a rebuild. It is removed once the state records the result.
 
 import hashlib
 import re
-from dataclasses import astuple, dataclass
+from dataclasses import astuple, dataclass, replace
 from enum import StrEnum
 from typing import Final
 
@@ -85,8 +85,8 @@ class Entry:
     """The Talos version from before the installation."""
     old_failures: str = ""
     """The `Failure.tag` of what Talos could not apply before the change, separated by dots."""
-    unnamed_schematic: str = ""
-    """The beginning of the schematic from before the installation, if no setting had named it."""
+    own_schematic: str = ""
+    """The beginning of `NodeView.own_schematic` before the change, which can overwrite it."""
 
 
 def digest(wanted: WantedNode) -> str:
@@ -111,7 +111,7 @@ def entry_of(server: BoundServer | None) -> Entry | None:
         installed_in=installed,
         replaces_talos=talos,
         old_failures=failures,
-        unnamed_schematic=schematic,
+        own_schematic=schematic,
     )
 
 
@@ -119,7 +119,10 @@ def write(server: BoundServer, entry: Entry | None) -> BoundServer:
     """Set the label, or remove it. Pass a fresh `server`: Hetzner replaces all labels at once."""
     labels = {key: value for key, value in server.labels.items() if key != LABEL}
     if entry:
-        text = re.sub(r"[^\w.-]", "-", "_".join(astuple(entry)))
+        others = "_".join(astuple(replace(entry, old_failures="")))
+        room = max(_LONGEST_VALUE - len(others), 0)
+        fields = astuple(replace(entry, old_failures=entry.old_failures[:room]))
+        text = re.sub(r"[^\w.-]", "-", "_".join(fields))
         labels[LABEL] = text[:_LONGEST_VALUE].rstrip("_.-")
     if labels == server.labels:
         return server

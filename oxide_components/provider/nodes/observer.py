@@ -17,6 +17,7 @@ from oxide_components.provider.run_data.handovers import Handovers
 
 from . import gate, older_releases
 from .decision import needed_actions
+from .extensions import with_extensions
 from .health import Health
 from .inputs import ChangeInputs, NodeInputs
 from .journal import Do
@@ -24,6 +25,7 @@ from .local_data import config_reader
 from .rescheduling import Change, placement
 from .servers import Servers
 from .staying import staying_nodes
+from .steps import needs_system
 from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView, Power
 
 _CACHED_FOR = 60.0
@@ -169,6 +171,7 @@ class Observer:
             config=seen.config,
             talos_version=seen.talos_version,
             schematic=seen.schematic,
+            own_schematic=seen.own_schematic,
             talos_error=seen.talos_error,
         )
 
@@ -180,15 +183,13 @@ class Observer:
         try:
             boot_id = machine.boot_id()
             reported = node.node.talos_version if node.node and node.node.boot_id == boot_id else ""
-            return replace(
-                node,
-                boot_id=boot_id,
-                config=machine.config(),
-                talos_version=reported or machine.version(),
-                schematic=machine.extensions().schematic if reads_schematic else None,
-            )
+            seen = replace(node, boot_id=boot_id, config=machine.config())
+            seen = replace(seen, talos_version=reported or machine.version())
+            if reads_schematic or (turn.wanted and needs_system(seen, turn.wanted)):
+                seen = with_extensions(seen, machine.extensions())
         except TalosError as error:
             return replace(node, talos_error=str(error))
+        return seen
 
     def _has_crashed(self, node: NodeView, component: str) -> bool:
         """

@@ -18,7 +18,6 @@ from oxide_components.provider.hetzner.server_losses import losses_of
 from .actions import rebuild
 from .actions.managed_node import ManagedNode
 from .connection import RESTORE
-from .extensions import loss_reason, may_have_unnamed
 from .inputs import NodeInputs
 from .journal import Do, Entry, digest
 from .local_data import config_reader
@@ -130,14 +129,13 @@ class Replacement:
         Update the rebuilt node, because its image may have an older Talos.
 
         Return True once it is in service. Return False once it has booted, if it cannot become
-        Ready without `pulumi up`: the Kubernetes API is down, Cilium may not be installed yet, or
-        the upgrade needs another setting.
+        Ready without `pulumi up`: the Kubernetes API is down, or Cilium may not be installed yet.
         """
         node = self._node
         recorded = self._target.recorded
         node.went_down = True
         node.wait_booted()
-        if recorded is None or not has_api or self._warn_of_lost_extensions():
+        if recorded is None or not has_api:
             if node.endpoint:
                 what = f"{node.name} to join etcd"
                 timeout = node.props.node_timeout
@@ -159,16 +157,6 @@ class Replacement:
         if digest(recorded.reached) == digest(wanted):
             Servers(node.props).close_journal(node.name, node.props.server_id)
         return True
-
-    def _warn_of_lost_extensions(self) -> bool:
-        """Warn if the upgrade of the rebuilt node would remove any, and return whether it would."""
-        wanted = self._target.wanted
-        machine = self._node.machine
-        if not may_have_unnamed(None, wanted) or machine.version() == wanted.talos_version:
-            return False
-        if reason := loss_reason(self.name, machine.extensions()):
-            log_warning(self._node.urn, reason)
-        return reason is not None
 
     def _loop(self, goal: Goal | None, *, agreed_volumes: Set[str] | None) -> Loop:
         props = self._target.props

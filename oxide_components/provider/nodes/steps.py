@@ -11,6 +11,7 @@ from oxide_components.provider.machine_config.volume_changes import for_running_
 
 from . import taints
 from .config_keys import keys_for_reboot
+from .extensions import desired_schematic
 from .journal import Do
 from .view import RESTARTS, NodeView, Power
 
@@ -54,7 +55,7 @@ def needs_type(node: NodeView, wanted: WantedNode) -> bool:
 def needs_system(node: NodeView, wanted: WantedNode) -> bool:
     """Return whether the node needs another Talos version or schematic, and is not paused."""
     has_version = node.talos_version in (None, wanted.talos_version)
-    has_schematic = node.schematic in (None, wanted.schematic_id)
+    has_schematic = node.schematic in (None, desired_schematic(node, wanted))
     return not wanted.is_held and not (has_version and has_schematic)
 
 

@@ -89,7 +89,9 @@ class NodeView:
     """The running machine config, which has the cluster's secrets. None if Talos is silent."""
     talos_version: str | None = None
     schematic: str | None = None
-    """Read only where Oxide may have installed another one: a user's image has its own."""
+    """Read only if Talos may have to be installed. Empty unless from the Image Factory."""
+    own_schematic: str = ""
+    """The schematic that did not come from the settings, or its beginning; see `extensions`."""
     boot_id: str = ""
     member: MemberStatus | None = None
     talos_error: str | None = None

@@ -24,6 +24,8 @@ class Outages(ClusterData):
 
     is_kubernetes_silent: bool = False
     is_talos_silent: bool = False
+    silent_nodes: int = 0
+    """How many nodes did not report their extensions."""
     is_hetzner_silent: bool = False
     skip_type_checks_until: float = float("-inf")
     """A value of `time.monotonic()`."""

@@ -68,6 +68,7 @@ class ManagedNode(ClusterNode):
         for name in ("configured_in", "installed_in"):
             if getattr(entry, name) == ANY_BOOT and (boot or do != Do.KEEP):
                 fields.setdefault(name, boot)
+        fields.setdefault("own_schematic", entry.own_schematic or self.view.own_schematic[:8])
         if is_configured:
             fields["configured_in"] = boot or ANY_BOOT
         self._write(replace(entry, action=do, goal=journal.digest(self.wanted), **fields))

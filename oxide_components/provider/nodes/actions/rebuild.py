@@ -27,6 +27,7 @@ from oxide_components.provider.hetzner.project import remove_server
 from oxide_components.provider.hetzner.user_data import user_data
 from oxide_components.provider.machine_config.config_diff import with_versions_of
 from oxide_components.provider.machine_config.secret_drift import drift, drift_fix, outdated_reason
+from oxide_components.provider.nodes.extensions import NOTHING_OWN
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.view import REPLACEMENTS, Power
@@ -56,7 +57,8 @@ def rebuild(node: ManagedNode) -> None:
         action.wait_until_finished(max_retries=int(REBUILD_TIMEOUT))
     node.project.power(node.name, on=True)
     node.boot_id = ""
-    node.record(Do.START, configured_in="", installed_in="")
+    own = NOTHING_OWN if node.wanted.pins_schematic else ""
+    node.record(Do.START, configured_in="", installed_in="", own_schematic=own)
 
 
 def checked(node: ManagedNode) -> tuple[BoundImage, str]:

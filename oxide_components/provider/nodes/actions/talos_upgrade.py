@@ -20,7 +20,7 @@ from oxide_components.common.formats.newer_documents import unreadable_parts
 from oxide_components.common.process.progress import stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups import etcd_snapshot
-from oxide_components.provider.nodes.extensions import refuse_loss, unnamed_tag
+from oxide_components.provider.nodes.extensions import schematic_to_install
 from oxide_components.provider.nodes.journal import Do, boot_tag
 from oxide_components.provider.nodes.polling import GATE_TIMEOUT, wait_for
 from oxide_components.provider.nodes.steps import needs_system
@@ -37,11 +37,10 @@ def prepare(node: ManagedNode) -> None:
     """Check the versions, pull the installer, prepare etcd and take an etcd snapshot."""
     version = node.wanted.talos_version
     _refuse_version(node)
-    refuse_loss(node.view, node.wanted, node.machine)
+    image = installer_image(schematic_to_install(node.view, node.wanted), version)
     if problem := talosctl_problem(node.talosctl.client_version(), version):
         raise OxideError(problem)
     node.report(f"pulling Talos {version}")
-    image = installer_image(node.wanted.schematic_id, version)
     try:
         node.machine.run_once("image", "pull", "--namespace=system", image, timeout=STEP_TIMEOUT)
     except TalosError as error:
@@ -74,11 +73,9 @@ def install(node: ManagedNode) -> None:
         reinstall(node)
     node.report(f"installing Talos {wanted.talos_version} over {view.talos_version}")
     before = (view.journal and view.journal.replaces_talos) or view.talos_version or ""
-    unnamed = unnamed_tag(view, node.machine.extensions())
-    boot = boot_tag(node.boot_id)
-    node.record(Do.INSTALL, installed_in=boot, replaces_talos=before, unnamed_schematic=unnamed)
+    node.record(Do.INSTALL, installed_in=boot_tag(node.boot_id), replaces_talos=before)
     try:
-        _install(node, wanted.talos_version, wanted.schematic_id)
+        _install(node, wanted.talos_version, schematic_to_install(view, wanted))
         node.has_installed = True
     except OxideError as error:
         # Talos continues an installation after a lost connection.
@@ -92,7 +89,8 @@ def reinstall(node: ManagedNode) -> None:
     """Make sure that the next boot starts the running Talos. No API reports the slots' contents."""
     running = node.view.talos_version or node.machine.version()
     try:
-        _install(node, running, node.machine.extensions().schematic or node.wanted.schematic_id)
+        schematic = node.machine.extensions().schematic
+        _install(node, running, schematic or schematic_to_install(node.view, node.wanted))
     except OxideError as error:
         raise OxideError(
             f"{node.name} may boot a Talos version other than {running} on its next reboot, "

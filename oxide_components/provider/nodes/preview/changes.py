@@ -1,11 +1,17 @@
 """Describe a node's planned change, from the steps that its recorded view calls for."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
 
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError
 from oxide_components.provider.machine_config.config_diff import summary
 from oxide_components.provider.machine_config.volume_changes import (
     encrypted_volumes,
@@ -17,18 +23,28 @@ from oxide_components.provider.nodes.config_keys import (
     keys_for_reboot,
 )
 from oxide_components.provider.nodes.disk_key import depends_on_uuid
+from oxide_components.provider.nodes.extensions import (
+    desired_schematic,
+    schematic_to_install,
+    with_extensions,
+)
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.steps import (
     config_changes,
+    needs_system,
     new_evicting_taints,
     restarts,
     steps,
 )
 from oxide_components.provider.nodes.view import NodeView
+from oxide_components.provider.run_data.caches import Outages
 from oxide_components.settings.policy import never_failing
 
 from .announcement import MAY_RESTART, Effect, PlannedChange
+
+_MOST_SILENT: Final = 3
+"""After that many silent nodes, a preview assumes a closed firewall and asks no others."""
 
 
 def _effect(todo: Sequence[Do], recorded: NodeView, wanted: WantedNode) -> Effect:
@@ -69,13 +85,38 @@ def upgrade_text(recorded: NodeView, wanted: WantedNode) -> str | None:
     # The version is unknown in a preview if it comes from another stack's cluster.
     if not is_known(wanted.talos_version):
         return None
-    had_extensions = recorded.schematic not in (None, "", EMPTY_SCHEMATIC)
-    is_removal = had_extensions and wanted.schematic_id == EMPTY_SCHEMATIC
-    note = ", without system extensions" if is_removal else ""
+    parts = []
     if recorded.talos_version != wanted.talos_version:
-        return f"Talos {recorded.talos_version} -> {wanted.talos_version}{note}"
-    is_same = recorded.schematic == wanted.schematic_id
-    return None if is_same else f"schematic {wanted.schematic_id[:8]}...{note}"
+        parts.append(f"Talos {recorded.talos_version} -> {wanted.talos_version}")
+    if recorded.schematic != desired_schematic(recorded, wanted):
+        if wanted.schematic_id != EMPTY_SCHEMATIC:
+            parts.append(f"schematic {wanted.schematic_id[:8]}...")
+        elif recorded.schematic or not parts:
+            parts.append("without system extensions")
+    return ", ".join(parts) or None
+
+
+def with_running_schematic(
+    node: NodeInputs, before: NodeInputs, recorded: NodeView, wanted: WantedNode
+) -> NodeView:
+    """Ask a node that may get another Talos. Raise now if its update would stop."""
+    outages = Outages.of(node)
+    values = node.talosconfig, wanted.schematic_id, wanted.schematic_source
+    can_ask = node.talosconfig and outages.silent_nodes < _MOST_SILENT
+    if not (can_ask and all(map(is_known, values)) and needs_system(recorded, wanted)):
+        return recorded
+    try:
+        with Talosctl(node.talosconfig) as talosctl:
+            address = before.private_address
+            machine = TalosNode(talosctl, node.node_name, address, before.control_planes)
+            running = machine.extensions(QUICK_API_TIMEOUT)
+    except OxideError:
+        outages.silent_nodes += 1
+        return recorded
+    seen = with_extensions(replace(recorded, recorded=recorded, wanted=wanted), running)
+    if needs_system(seen, wanted):
+        schematic_to_install(seen, wanted)
+    return seen
 
 
 def _config_text(

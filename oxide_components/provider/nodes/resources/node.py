@@ -25,7 +25,6 @@ from oxide_components.provider.hetzner.server_types import refuse_unchecked_repl
 from oxide_components.provider.nodes import (
     config_change,
     disk_key,
-    extensions,
     journal,
     older_releases,
     server_type_checks,
@@ -191,6 +190,7 @@ class Node(
             hetzner_labels=cast_input(node.get("hetzner_labels")),
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
+            schematic_source=system.schematic_source,
             is_chosen=system.talos_is_chosen,
             held=system.held(node),
         )
@@ -414,10 +414,6 @@ def _refuse(olds: NodeProps, news: NodeProps, *, has_changes: bool) -> None:
             config_change.refuse_fixed_changes(news, before, after)
             if news.held and is_known(news.held):
                 config_change.refuse_unreadable(news, after, olds.talos_version, news.held)
-    is_upgrade = is_known(news.talos_version) and news.talos_version != olds.talos_version
-    # After an unfinished change, only the journal knows where the extensions came from.
-    if is_upgrade and not (olds.pending or news.wanted.is_held):
-        extensions.preview_upgrade(news, olds, olds.view, news.wanted)
 
 
 def _check_step(before: str, news: NodeProps) -> None:
@@ -450,6 +446,11 @@ def _changes(olds: NodeProps, news: NodeProps) -> Iterator[PlannedChange]:
         yield PlannedChange(Effect.WAITING, f"waits ({news.held}): {upgrade}")
     if not is_known(wanted.talos_version):
         wanted = replace(wanted, is_held=True)
+    if news.is_from_program and not (news.is_skipped or olds.pending):
+        recorded = planned.with_running_schematic(news, olds, recorded, wanted)
+    if olds.schematic_id != news.schematic_id and not wanted.is_held:
+        # The state must record the setting even if the node needs no installation.
+        yield PlannedChange(Effect.SERVING)
     is_config_known = is_known(wanted.config)
     wanted = wanted if is_config_known else replace(wanted, config="")
     yield from planned.planned_changes(news, recorded, wanted)

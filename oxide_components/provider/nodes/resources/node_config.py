@@ -41,7 +41,7 @@ class NodeConfigProps(Properties):
     held: str = ""
     """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
     pins_schematic: bool = False
-    has_default_schematic: bool = False
+    schematic_source: Sequence[str] = ()
     pending: bool | None = None
     """An output of Oxide 0.3 and older: whether the config had yet to be applied."""
 
@@ -63,7 +63,7 @@ class NodeConfigProps(Properties):
             talos_version=self.talos_version,
             schematic_id=self.schematic_id,
             pins_schematic=self.pins_schematic,
-            has_default_schematic=self.has_default_schematic,
+            schematic_source=self.schematic_source,
             is_held=bool(self.held),
         )
 
@@ -137,7 +137,7 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
             talos_version=system.talos_version,
             schematic_id=system.schematic_id,
             pins_schematic=system.pins_schematic,
-            has_default_schematic=system.has_default_schematic,
+            schematic_source=system.schematic_source,
             held=system.held(node),
         )
         return cls(node["resource_name"], properties, opts)

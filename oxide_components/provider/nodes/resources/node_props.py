@@ -33,6 +33,7 @@ class NodeProps(NodeInputs):
     """The server's custom labels."""
     talos_version: str
     schematic_id: str = ""
+    schematic_source: Sequence[str] = ()
     is_chosen: bool = True
     """Whether the user set the Talos version."""
     held: str = ""
@@ -41,6 +42,8 @@ class NodeProps(NodeInputs):
     """Output: the last applied config, compressed. `NodeConfig` has the desired config."""
     pending: bool | None = None
     """Output: whether the other outputs are in doubt, after a failed update or a refresh."""
+    is_own_schematic: bool | None = None
+    """Output: whether `schematic_id` only names what the server's image has brought."""
 
     @property
     def is_from_program(self) -> bool:
@@ -58,6 +61,7 @@ class NodeProps(NodeInputs):
             fallback_types=self.fallback_types,
             talos_version=self.talos_version,
             schematic_id=self.schematic_id,
+            schematic_source=self.schematic_source,
             is_held=bool(self.held) and is_known(self.held),
         )
         if not (is_known(self.cluster_name) and is_known(self.node_name)):
@@ -68,7 +72,6 @@ class NodeProps(NodeInputs):
             own,
             image_id=declared.image_id,
             pins_schematic=declared.pins_schematic,
-            has_default_schematic=declared.has_default_schematic,
             config=declared.config,
         )
 
@@ -91,5 +94,6 @@ class NodeProps(NodeInputs):
             config=unpack(self.machine_configuration),
             talos_version=self.talos_version,
             schematic=self.schematic_id,
+            own_schematic=self.schematic_id if self.is_own_schematic else "",
             journal=entry if self.pending else None,
         )

@@ -1,6 +1,7 @@
 """The journal's label."""
 
 import re
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -32,6 +33,16 @@ def test_an_entry_is_a_valid_label_and_keeps_the_other_labels(action, talos):
 @pytest.mark.parametrize("value", ["", "true", "of-a-later-release_1_2_3_4_5"])
 def test_an_unknown_label_value_is_read_as_await(value):
     assert journal.entry_of(_server({LABEL: value})).action == Do.AWAIT
+
+
+def test_an_entry_that_is_too_long_loses_only_old_failures():
+    tags = {"goal": "0" * 8, "configured_in": "1" * 6, "installed_in": "2" * 6}
+    entry = Entry(action=Do.INSTALL, replaces_talos="v1.14.8", own_schematic="3" * 8, **tags)
+
+    server = journal.write(_server({}), replace(entry, old_failures=".".join(["abcd"] * 9)))
+
+    assert HETZNER_VALUE.fullmatch(server.labels[LABEL])
+    assert journal.entry_of(server) == replace(entry, old_failures="abcd.abcd.abcd.")
 
 
 def test_the_digest_ignores_only_the_kubernetes_version():
