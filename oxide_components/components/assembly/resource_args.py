@@ -150,6 +150,8 @@ def cluster_args(cluster: Assembly) -> ClusterArgs:
     identity = cluster.identity
     hostname = input_of(config, lambda resolved: resolved.api_hostname)
     facts = facts_of(config.with_values(api_hostname=hostname), identity.talos_version)
+    if config.schematic_source:
+        facts["schematic_source"] = list(config.schematic_source)
     if config.talos.disk_encryption is None:
         # None instead of False, so that the stack output `join` of an older cluster stays the same.
         is_on = cluster.safe_defaults.apply(lambda recorded: ENCRYPTED_DISKS in recorded or None)
@@ -293,7 +295,7 @@ def wanted_system(cluster: Assembly) -> WantedSystem:
         talos_version=cast_input(identity.talos_version),
         schematic_id=config.talos.schematic_id,
         pins_schematic=not config.talos.given("image"),
-        has_default_schematic=config.has_default_schematic,
+        schematic_source=config.schematic_source,
         kubernetes_version=cast_input(identity.kubernetes_version),
         cilium_version=cast_input(identity.cilium_version),
         talos_is_chosen=bool(config.talos_version),

@@ -114,6 +114,7 @@ def _wanted_system(join: JoinArgs) -> WantedSystem:
     return WantedSystem(
         talos_version=cast_input(join["talos_version"]),
         schematic_id=join["schematic_id"],
+        schematic_source=join.get("schematic_source", ()),
         talos_is_chosen=True,
         held=lambda _: cast_input(join.get("held", "")),
     )
