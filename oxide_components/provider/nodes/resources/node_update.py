@@ -10,7 +10,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.attachment import restore_missing
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.actions.executor import CHANGES
-from oxide_components.provider.nodes.decision import announced_state
+from oxide_components.provider.nodes.extensions import is_named_by_id, runs_own_schematic
 from oxide_components.provider.nodes.inputs import failure
 from oxide_components.provider.nodes.journal import Entry
 from oxide_components.provider.nodes.loop import Loop
@@ -109,17 +109,27 @@ def _finished_outputs(
     """Return the properties after a successful update. A paused upgrade stays to be done."""
     last_known = server_record or inputs
     config = inputs.wanted.config
-    is_held = seen is None or announced_state(seen).is_held
     if seen:
         _warn_of_changes_by_hand(inputs, seen)
     return replace(
         inputs,
         server_type=(seen and seen.server_type) or last_known.server_type,
         talos_version=(seen and seen.talos_version) or last_known.talos_version,
-        schematic_id=last_known.schematic_id if is_held else inputs.schematic_id,
+        schematic_id=last_known.schematic_id if inputs.held else inputs.schematic_id,
+        is_own_schematic=_is_own_schematic(inputs, server_record, seen),
         machine_configuration=pack(config) if config else last_known.machine_configuration,
         pending=False,
     )
+
+
+def _is_own_schematic(
+    inputs: NodeProps, server_record: NodeProps | None, seen: NodeView | None
+) -> bool:
+    if seen and seen.schematic is not None and not inputs.held:
+        return is_named_by_id(inputs.wanted) and runs_own_schematic(seen)
+    if server_record:
+        return bool(server_record.is_own_schematic)
+    return is_named_by_id(inputs.wanted) and not inputs.wanted.pins_schematic
 
 
 @never_failing()
@@ -152,6 +162,7 @@ def _unfinished_outputs(inputs: NodeProps, node_record: NodeProps | None) -> Nod
         server_type=last_known.server_type,
         talos_version=last_known.talos_version,
         schematic_id="" if is_schematic_unknown else last_known.schematic_id,
+        is_own_schematic=_is_own_schematic(inputs, server_record, None),
         machine_configuration=config,
         pending=True,
     )

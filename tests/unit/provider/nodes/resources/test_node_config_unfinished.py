@@ -175,7 +175,7 @@ def test_a_skipped_node_is_not_changed_and_stays_pending(cluster: RunningCluster
     assert outs["pending"] is True
     # The running config shows which of the node's taints are Oxide's.
     before = cluster.props(name)
-    kept = {"machine_configuration": before["machine_configuration"]}
+    kept = {"machine_configuration": before["machine_configuration"], "is_own_schematic": False}
     assert provider.update(name, before, skipped).outs == {**outs, **kept}
     assert cluster.fake.calls == []
     assert cluster.fake.actions == []
