@@ -8,12 +8,18 @@ from collections.abc import Callable
 
 import pytest
 
+from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from tests.lab.helpers.interrupted_runs import UP, kill_when
+from tests.lab.helpers.own_images import (
+    GUEST_AGENT,
+    GUEST_AGENT_SCHEMATIC,
+    add_joined_pool,
+    copied_image,
+    schematics,
+)
 from tests.lab.helpers.stacks import TRACEBACK, Stack
+from tests.lab.helpers.upgrade_results import running_versions
 from tests.support.soak import only_in_soak
-
-SCHEMATIC = "ce4c980550dd2ab1b17bbf2b08801c7eb59418eafe8f279833297925d67c7515"
-"""Id of the schematic with siderolabs/qemu-guest-agent."""
 
 
 @pytest.fixture(scope="module")
@@ -122,7 +128,7 @@ def test_another_version_an_extension_and_another_architecture_get_their_own_ima
     images = _snapshots(stack)
     servers = _servers(stack)
     stack.set("talosVersion", "v1.14.8")
-    stack.set("talos.extensions[0]", "siderolabs/qemu-guest-agent")
+    stack.set("talos.extensions[0]", GUEST_AGENT)
     stack.set("workers", "1")
     stack.set("workerServerType", "cax11")
     stack.up()
@@ -133,12 +139,26 @@ def test_another_version_an_extension_and_another_architecture_get_their_own_ima
     assert len(servers & _servers(stack)) == 1
     running = {node["status"]["nodeInfo"]["osImage"] for node in stack.nodes().values()}
     assert running == {"Talos (v1.14.8)"}
-    for node in stack.outputs()["nodes"]:
-        assert SCHEMATIC in stack.talosctl(
-            "-n", node["privateAddress"], "get", "extensions", "-o", "yaml"
-        )
+    assert set(schematics(stack).values()) == {GUEST_AGENT_SCHEMATIC}
     assert stack.ready_nodes() == ["image-cp-1", "image-worker-1"]
     assert stack.up().changes == {}
+
+
+def test_an_upgrade_removes_a_removed_extension_and_keeps_that_of_an_own_image(
+    stack: Stack,
+) -> None:
+    stack.set_all({"talos.image": copied_image(stack), "talosVersion": "v1.14.9", "workers": 0})
+    stack.unset("talos.extensions")
+    # The new server boots from the older Talos of the image, and is then upgraded.
+    add_joined_pool(stack)
+    stack.up()
+
+    assert set(running_versions(stack).values()) == {"v1.14.9"}
+    assert schematics(stack) == {
+        "image-cp-1": EMPTY_SCHEMATIC,
+        "image-batch-1": GUEST_AGENT_SCHEMATIC,
+    }
+    assert stack.planned() == {}
 
 
 def test_a_destroy_deletes_the_images(stack: Stack) -> None:
