@@ -124,6 +124,7 @@ def untouched_nodes(
     assert events == []
     moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}
     moved.add("oxide:index:Repairs")
+    moved.add("oxide:index:NodeConfig.inputs.has_default_schematic")
     moved |= {f"oxide:index:CloudCleanup.{part}.is_protected" for part in ("inputs", "outputs")}
     assert set(incompatible_properties(recorded, shape_of_state(stack.state(plain=True)))) <= moved
 
