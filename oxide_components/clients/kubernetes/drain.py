@@ -81,6 +81,7 @@ def drain(
     comes_back: bool = False,
     stays: Callable[[Pod], bool] = lambda _pod: False,
     evicted: Sequence[Pod] = (),
+    look: Callable[[], None] = lambda: None,
 ) -> None:
     """
     Evict the pods of a cordoned node, and wait until their volumes, and those of the pods that the
@@ -89,6 +90,8 @@ def drain(
     Pods for which `stays` returns True are not evicted. If the node is only being restarted
     (`comes_back`), pods without a controller are not evicted either. Their containers stop with the
     node, but the Pod objects remain, so that a user can still inspect them.
+
+    `look` is called before each round of evictions, and can raise to end the drain.
 
     On timeout, the error lists the remaining pods and the reason why each is still there.
     """
@@ -100,6 +103,7 @@ def drain(
 
     def remaining() -> str | None:
         nonlocal moving, volumes, pods
+        look()
         pods = pods_to_move(api, node, comes_back=comes_back, stays=stays)
         pods = _remaining(api, node, pods, due)
         if moving is None:

@@ -35,6 +35,9 @@ NETWORK_NOT_READY: Final = "node.cilium.io/agent-not-ready"
 Taint that Cilium's operator sets while a node's Cilium agent is down. The node may still be Ready.
 """
 
+UNSCHEDULABLE: Final = "node.kubernetes.io/unschedulable"
+"""Key of the taint of every cordoned node."""
+
 _EXTENSION: Final = "extensions.talos.dev/"
 
 _SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
@@ -68,6 +71,7 @@ class KubeNode:
         """The server's ID, such as `hcloud://123`, once the cloud controller has set it."""
 
         self._status = self.raw.get("status") or {}
+        self.allocatable: Mapping[str, str] = self._status.get("allocatable") or {}
         self.internal_address = next(iter(self.addresses("InternalIP")), "")
         self.is_ready: bool = ready_condition(self.raw).get("status") == "True"
         self.reported_at: str | None = ready_condition(self.raw).get("lastHeartbeatTime")
@@ -102,6 +106,12 @@ class KubeNode:
     def is_cordoned_by_oxide(self) -> bool:
         """Whether the node is currently cordoned by Oxide."""
         return self.has_cordon_annotation and self.is_cordoned
+
+    @property
+    def cordoned_at(self) -> datetime | None:
+        times = (taint.get("timeAdded") for taint in self.taints if taint["key"] == UNSCHEDULABLE)
+        since = next(times, None)
+        return datetime.fromisoformat(since) if since else None
 
     def addresses(self, *kinds: str) -> list[str]:
         """Return the node's addresses of the given types, such as InternalIP."""

@@ -107,10 +107,8 @@ class PodStatus:
         if self.has_ended:
             reason = self._status.get("reason") or self._status["phase"]
             return f"{reason}: {self._status.get('message', '')}".rstrip(":. ")
-        for condition in self._status.get("conditions") or ():
-            if (condition["type"], condition["status"]) == ("PodScheduled", "False"):
-                message = condition.get("message", "").partition(" preemption:")[0]
-                return f"{condition.get('reason')}: {message.rstrip('.,')}"
+        if reason := scheduling_failure(self.raw):
+            return reason
         return next(filter(None, map(_failure, self._suspects)), None)
 
     @property
@@ -139,6 +137,15 @@ class PodStatus:
         suspects = [container for container in initial if not container["ready"]]
         suspects += [entry for entry in main if entry["restartCount"] or not entry["ready"]]
         return sorted(suspects, key=lambda container: _failure(container) is None)
+
+
+def scheduling_failure(pod: Mapping[str, Any]) -> str | None:
+    """Return the scheduler's reason why the pod has no node, if it has given one."""
+    for condition in (pod.get("status") or {}).get("conditions") or ():
+        if (condition["type"], condition["status"]) == ("PodScheduled", "False"):
+            message = condition.get("message", "").partition(" preemption:")[0]
+            return f"{condition.get('reason')}: {message.rstrip('.,')}"
+    return None
 
 
 def headline(cause: str) -> str:

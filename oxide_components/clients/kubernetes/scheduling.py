@@ -6,7 +6,7 @@ from typing import Any, Final, Self
 
 from oxide_components.common.facts.naming import POOL_NODE_LABEL
 
-from .objects import NETWORK_NOT_READY, KubeNode
+from .objects import NETWORK_NOT_READY, UNSCHEDULABLE, KubeNode
 
 LOCATION: Final = "csi.hetzner.cloud/location"
 """
@@ -22,7 +22,7 @@ _ZONE: Final = "topology.kubernetes.io/zone"
 """Node label in which the cloud controller stores the datacenter, such as fsn1-dc14."""
 HOST: Final = "kubernetes.io/hostname"
 
-CORDON: Final = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
+CORDON: Final = {"key": UNSCHEDULABLE, "effect": "NoSchedule"}
 """Taint of every cordoned node."""
 
 _BLOCKING: Final = frozenset({"NoSchedule", "NoExecute"})

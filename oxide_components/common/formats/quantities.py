@@ -13,7 +13,12 @@ _FACTORS: Final[dict[str, Decimal | int]] = {
 }
 
 
-def gibibytes(quantity: str) -> int:
-    """Round up a size that the API server has accepted, such as `15G`."""
+def amount(quantity: str) -> Decimal:
+    """Parse a quantity that the API server has accepted, such as `15G` or `250m`."""
     number = quantity.rstrip(ascii_letters)
-    return ceil(Decimal(number) * _FACTORS[quantity.removeprefix(number)] / 2**30)
+    return Decimal(number) * _FACTORS[quantity.removeprefix(number)]
+
+
+def gibibytes(quantity: str) -> int:
+    """Round up a size."""
+    return ceil(amount(quantity) / 2**30)

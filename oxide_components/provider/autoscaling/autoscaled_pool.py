@@ -19,7 +19,7 @@ from oxide_components.clients.kubernetes.api import (
     ApiUnavailableError,
     KubernetesApi,
 )
-from oxide_components.clients.kubernetes.drain import pods_to_move
+from oxide_components.clients.kubernetes.drain import DrainTimeoutError, pods_to_move
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_WORKER
@@ -53,7 +53,6 @@ from oxide_components.provider.nodes.omitted_pools import is_composed, omission_
 from oxide_components.provider.nodes.rescheduling import (
     Change,
     LeftBehindError,
-    Placement,
     maybe_local_warning,
     placement,
     refuse_left_behind,
@@ -233,10 +232,10 @@ class AutoscaledNode(ClusterNode):
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None
 
-    def empty(self, pod_placement: Placement | None = None, *, hint: str = "") -> None:
+    def empty(self, *, hint: str = "") -> None:
         """Drain the node, and name it in errors: Pulumi shows only the pool's resource name."""
         try:
-            self.drain(pod_placement)
+            self.drain()
         except OxideError as error:
             raise OxideError(f"{self.name}: {error}{hint}") from None
 
@@ -402,7 +401,12 @@ def _drain_for_removal(node: AutoscaledNode, change: Change) -> None:
         ". A removed pool keeps its old timeout, so for slow pods, run `kubectl drain "
         f"{node.name} --ignore-daemonsets --delete-emptydir-data`, then `pulumi up`"
     )
-    node.empty(wait_for_removal(node.api, [node.name], change, node.urn), hint=hint)
+    pod_placement = wait_for_removal(node.api, [node.name], change, node.urn)
+    try:
+        node.drain_for_good(pod_placement, change)
+    except OxideError as error:
+        is_timeout = isinstance(error, DrainTimeoutError)
+        raise OxideError(f"{node.name}: {error}{hint if is_timeout else ''}") from None
 
 
 class AutoscaledPool(Resource[AutoscaledPoolProps], life_cycle=AutoscaledPoolLifeCycle):

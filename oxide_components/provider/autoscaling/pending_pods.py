@@ -6,6 +6,7 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.clients.kubernetes.unschedulable import pending_pods
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.nodes.polling import wait_for
@@ -85,7 +86,7 @@ def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     A scheduled pod counts until it runs: a Node object outlives its server by up to a minute, and a
     restarting autoscaler removes the taint that keeps pods off it.
     """
-    pending = api.items("/api/v1/pods?fieldSelector=status.phase%3DPending")
+    pending = pending_pods(api)
     return {qualified_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
 
 

@@ -56,6 +56,7 @@ def remove_nodes(
     *,
     recorded: Sequence[Endpoint],
     staying: Sequence[PlannedNode] = (),
+    adds_workers_later: bool = False,
 ) -> None:
     """
     Drain and wipe nodes, then allow the deletion of their servers.
@@ -84,7 +85,12 @@ def remove_nodes(
             api = control_planes.connect(cluster, [node.name for node in removed])
             cluster = replace(cluster, control_planes=control_planes.endpoints(removed))
             config_of = config_reader(talosctl, cluster.control_planes)
-            change = Change(leaving=names, staying=staying, config_of=config_of)
+            change = Change(
+                leaving=names,
+                staying=staying,
+                adds_workers_later=adds_workers_later,
+                config_of=config_of,
+            )
             _remove(talosctl, api, cluster, removed, change)
     deletion_blocks.allow_deletion(cluster.run, names)
 

@@ -2,15 +2,18 @@
 Predict whether the pods of nodes that are removed or restarted can run on other nodes.
 
 For each pod, there are three possible results (`Answer`): it can be rescheduled now, it can be
-rescheduled once an unavailable node is back, or it fits on no other node.
+rescheduled once an unavailable node is back, or it fits on no other node. CPU and memory are
+checked for a removal only, for all its pods together.
 """
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.capacity import Move, shortage_reason
 from oxide_components.clients.kubernetes.drain import has_controller, is_evictable, pods_on
 from oxide_components.clients.kubernetes.objects import (
     KubeNode,
@@ -98,6 +101,9 @@ class Verdict:
     forever.
     """
 
+    move: Move | None = None
+    """The pod and the nodes that accept it, unless a node that does not exist yet may do so."""
+
     def __str__(self) -> str:
         if self.answer is not Answer.NEVER or self.blocked_by:
             return f"pod {self.pod}"
@@ -139,6 +145,17 @@ class Placement:
     """
     Whether the cluster still has a worker in a fixed-size (not autoscaled) pool once the nodes are
     removed. If it has none, Oxide allows ordinary pods to run on the control planes.
+    """
+    nodes: Sequence[str] = ()
+    """Names of the nodes that are removed or restarted."""
+    broken: Collection[str] = ()
+    """Those of `nodes` whose pods are down already."""
+    can_grow: bool = False
+    """Whether the cluster autoscaler can add a node."""
+    gets_room_later: bool = False
+    """
+    Whether pods have to wait for room that comes after the removal: new workers, or control planes
+    that become schedulable because the last workers are gone.
     """
 
     def pods(self, answer: Answer) -> list[Verdict]:
@@ -210,6 +227,30 @@ class Placement:
             f"(docs/scaling.md, Moving a pool). {self.let_wait(pods)}"
         )
 
+    def shortage_reason(self, api: KubernetesApi) -> str | None:
+        """Name the pods for which the other nodes certainly lack CPU or memory."""
+        running = [verdict for verdict in self.verdicts if verdict.node not in self.broken]
+        return shortage_reason(api, [verdict.move for verdict in running if verdict.move])
+
+    def no_room_reason(self, shortage: str | None) -> str | None:
+        """Return an error message if the result of `shortage_reason` forbids the removal."""
+        if self.gets_room_later or not shortage:
+            return None
+        return (
+            f"The other nodes have no room for the pods of {listed(self.nodes)}: {shortage}. "
+            f"{self.room_advice()}"
+        )
+
+    def room_advice(self) -> str:
+        registered = [node for node in self.nodes if node not in self.unregistered]
+        fix = "add a worker, or lower the pods' requests or replicas"
+        if self.cordoned:
+            fix = f"run `kubectl uncordon {' '.join(sorted(self.cordoned))}`, {fix}"
+        return (
+            f"Keep the nodes, or make room before you remove them: {fix}. "
+            f"{self._let_wait_on(registered)}"
+        )
+
     def erased_reason(self) -> str | None:
         """Return an error message if a removal would erase local volumes, else None."""
         if not self.local_data:
@@ -236,7 +277,10 @@ class Placement:
         Return a sentence for an error message that tells users how to proceed if they accept that
         `pods` stay pending. It contains the `kubectl drain` command for these pods' nodes.
         """
-        command = self._drain_command(_nodes_of(pods))
+        return self._let_wait_on(_nodes_of(pods))
+
+    def _let_wait_on(self, nodes: Sequence[str]) -> str:
+        command = self._drain_command(nodes)
         return f"If these pods can stay pending, drain their nodes yourself: {command}"
 
     def _drain_command(self, nodes: Sequence[str]) -> str:
@@ -270,6 +314,8 @@ class Change:
     Nodes that are meant to remain in the cluster. If one has no Node object, it counts as
     temporarily unavailable.
     """
+    adds_workers_later: bool = False
+    """Whether the run creates workers or an autoscaled pool, but only after the removal."""
     config_of: ConfigReader | None = None
     """Shows which user volumes are on Hetzner volumes. Without it, all count as local."""
 
@@ -287,9 +333,8 @@ def placement(
     Set `comes_back` if the nodes are only restarted. Their local volumes are then not lost, and
     pods without a controller are not evicted.
 
-    The prediction considers taints, node selectors, node affinity and volume affinity. It ignores
-    CPU, memory and pod affinity. If a recreated pod stays pending for one of these reasons, only
-    its PDB can stop the drain.
+    The prediction considers taints, node selectors, node affinity and volume affinity. For CPU
+    and memory, see `Placement.shortage_reason`. It ignores all else, such as pod affinity.
     """
     change = change or Change()
     nodes = {node.name: node for node in api.list_nodes()}
@@ -310,7 +355,7 @@ def placement(
         *change.ended_groups,
         *(place.labels.get(NODE_GROUP_LABEL) for place in change.coming),
     }
-    scalable = _autoscaled(api, groups)
+    scalable, growing = _autoscaled(api, groups, nodes.values())
     volumes = _bound_volumes(api)
     affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
 
@@ -328,7 +373,7 @@ def placement(
             # The pod of a DaemonSet, such as a log collector, keeps only data about its node.
             erased_paths |= dict.fromkeys(disk.host_paths(moving), name)
         for pod in moving:
-            verdict = _verdict(name, pod, affinity, others, scalable)
+            verdict = _verdict(name, pod, affinity, others, scalable, growing)
             if not has_controller(pod):
                 lone_pods.append(f"pod {verdict.pod}")
                 # A pod without a controller is not recreated, so it normally needs no other node.
@@ -341,6 +386,8 @@ def placement(
                 verdict = replace(verdict, answer=Answer.NEVER, stays=True)
             verdicts.append(verdict)
             refused |= claims_of(pod) if verdict.needs else set()
+    has_other_workers = any(map(_is_fixed_worker, existing))
+    removes_last_workers = any(map(_is_fixed_worker, gone.values())) and not has_other_workers
     return Placement(
         verdicts=verdicts,
         lone_pods=lone_pods,
@@ -360,7 +407,11 @@ def placement(
             and any(place.suits(terms) for place in gone.values())
             and not any(place.suits(terms) for place in [*others, *scalable])
         ],
-        has_other_workers=any(map(_is_fixed_worker, existing)),
+        has_other_workers=has_other_workers,
+        nodes=[*gone],
+        broken={name for name in gone if _is_broken(nodes.get(name))},
+        can_grow=bool(growing),
+        gets_room_later=removes_last_workers or change.adds_workers_later,
     )
 
 
@@ -407,7 +458,8 @@ def refuse_left_behind(
     unreachable. That error type tells the caller that nothing was changed.
     """
     try:
-        wait_for_removal(api, names, change, urn)
+        pod_placement = wait_for_removal(api, names, change, urn)
+        shortage = pod_placement.shortage_reason(api)
     except LeftBehindError as error:
         raise LeftBehindError(f"{error}. Nothing was touched") from None
     except ApiUnavailableError as silent:
@@ -415,6 +467,8 @@ def refuse_left_behind(
             f"Cannot check with the Kubernetes API whether the pods of {listed(sorted(names))} "
             f"can be rescheduled: {silent}. Nothing was touched; run `pulumi up` again"
         ) from None
+    if reason := pod_placement.no_room_reason(shortage):
+        raise LeftBehindError(f"{reason}. Nothing was touched")
 
 
 def _verdict(
@@ -423,13 +477,14 @@ def _verdict(
     affinity: Mapping[Claim, Terms],
     others: Sequence[Place],
     scalable: Sequence[Place],
+    growing: Sequence[Place],
 ) -> Verdict:
     """
     Decide whether one pod can be rescheduled on one of the nodes in `others` or `scalable`.
 
     `others` holds the cluster's other nodes, and `scalable` the nodes that the cluster autoscaler
     could create. It is not certain that the autoscaler creates a node, so `scalable` is used only
-    if the pod fits no node in `others`.
+    if the pod fits no node in `others`. `growing` are those of `scalable` whose group is not full.
     """
     constraints = [
         (f"PVC {claim[1]}", affinity[claim]) for claim in sorted(claims_of(pod) & affinity.keys())
@@ -446,7 +501,8 @@ def _verdict(
     if problems and all(problem for _, problem in problems):
         return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))
     if problems or any(map(fits, scalable)):
-        return verdict
+        accepting = [place for place in [*tolerated, *growing] if fits(place)]
+        return replace(verdict, move=_move(pod, accepting))
     # If every node has a taint that the pod does not tolerate, check whether a node would fit
     # without its taints.
     places = [*(tolerated or others), *scalable]
@@ -458,6 +514,13 @@ def _verdict(
     ] or constraints
     needs = ", ".join(f"{subject} needs {terms_text(terms)}" for subject, terms in unmet)
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
+
+
+def _move(pod: Pod, places: Sequence[Place]) -> Move | None:
+    """A node that is not Ready may recover in time, so its room counts. A cordon stays."""
+    names = frozenset(place.name for place in places if not place.needs_uncordon)
+    is_uncertain = not names or any(place.is_planned for place in places)
+    return Move(pod, names) if has_controller(pod) and not is_uncertain else None
 
 
 def _bound_volumes(api: KubernetesApi) -> dict[Claim, Any]:
@@ -513,11 +576,14 @@ def _not_located(places: Iterable[Place]) -> list[Place]:
     ]
 
 
-def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place]:
+def _autoscaled(
+    api: KubernetesApi, ended: Collection[str | None], nodes: Iterable[KubeNode]
+) -> tuple[list[Place], list[Place]]:
     """
-    Return one `Place` for each node group of the cluster autoscaler, which represents the nodes
-    that the group could add. Groups in `ended` are left out, and so are the groups of their
-    fallback server types, whose names have the group's name as a prefix.
+    Return a `Place` for each node group of the cluster autoscaler, and for each that is not full.
+
+    It represents the nodes that the group could add. Groups in `ended` are left out, and so are the
+    groups of their fallback server types, whose names have the group's name as a prefix.
     """
     prefixes = tuple(f"{group}-" for group in ended if group)
     options = [
@@ -527,8 +593,12 @@ def _autoscaled(api: KubernetesApi, ended: Collection[str | None]) -> list[Place
         for word in container.get("command") or ()
         if word.startswith("--nodes=")
     ]
-    return [
-        Place.planned(where)
-        for _, _, _, where, group in options
-        if not f"{group}-".startswith(prefixes)
-    ]
+    sizes = Counter(node.labels.get(NODE_GROUP_LABEL) for node in nodes)
+    scalable = []
+    growing = []
+    for _, most, _, location, group in options:
+        if not f"{group}-".startswith(prefixes):
+            scalable.append(Place.planned(location))
+            if sizes[group] < int(most):
+                growing.append(Place.planned(location))
+    return scalable, growing

@@ -1,18 +1,20 @@
 """Cordon, drain and uncordon a node. Shared by rolling updates, removals and autoscaled pools."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
 from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
+from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
-from oxide_components.errors import listed
+from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.nodes.inputs import DrainInputs
-from oxide_components.provider.nodes.rescheduling import Placement
+from oxide_components.provider.nodes.rescheduling import Change, Placement
+from oxide_components.provider.nodes.room_watch import NoRoomError, RoomWatch
 from oxide_components.provider.nodes.traffic.handover import TrafficHandover
 
 
@@ -32,14 +34,37 @@ class ClusterNode:
             stop_if_interrupted(f"cordoning {self.name}")
             self.api.set_unschedulable(self.name, True)
 
+    def drain_for_good(self, placement: Placement, change: Change) -> bool:
+        """Like `drain`, but put the node back in service and raise if its pods find no room."""
+        node = self.api.node(self.name)
+        if node is None or placement.broken or placement.gets_room_later:
+            return self.drain(placement)
+        watch = RoomWatch(self.api, self.cluster, node, change, placement)
+        try:
+            watch.refuse_shortage()
+            spare_pods = watch.try_spare_pods()
+            is_complete = self.drain(placement, evicted=spare_pods, look=watch.look)
+            watch.await_places()
+        except OxideError as error:
+            if watch.stranded or isinstance(error, NoRoomError):
+                undo_or_warn(self.urn, self.name, self.put_back)
+            raise
+        return is_complete
+
     def drain(
-        self, placement: Placement | None = None, *, comes_back: bool = False, is_down: bool = False
+        self,
+        placement: Placement | None = None,
+        *,
+        comes_back: bool = False,
+        is_down: bool = False,
+        evicted: Sequence[Pod] = (),
+        look: Callable[[], None] = lambda: None,
     ) -> bool:
         """
         Evict the pods, except `placement.staying`, and return whether all were evicted.
 
         Other nodes first take over the traffic, unless the node `is_down`. If the node
-        `comes_back`, pods without a controller are not evicted.
+        `comes_back`, pods without a controller are not evicted. `evicted` and `look` are passed on.
         """
         name = self.name
         placement = placement or Placement()
@@ -63,7 +88,8 @@ class ClusterNode:
             if not (placement.staying or is_held):
                 self._exclude_from_services(handover)
             evict = partial(drain, self.api, name, self.cluster.drain_timeout, self.urn)
-            evict(comes_back=comes_back, stays=placement.stays, evicted=handover.pods.evicted)
+            evicted = [*evicted, *handover.pods.evicted]
+            evict(comes_back=comes_back, stays=placement.stays, evicted=evicted, look=look)
             if is_held:
                 self._exclude_from_services(handover)
         return not placement.staying

@@ -2,7 +2,7 @@
 The three actions that remove a node, in order. Each can be repeated.
 
 1. `cordon` marks the node unschedulable.
-2. `drain_if_up` evicts its pods, with `ClusterNode.drain` in `cluster_node`.
+2. `drain_if_up` evicts its pods, with `ClusterNode.drain_for_good` in `cluster_node`.
 3. `remove` takes a control plane out of etcd, wipes the node's disk with `talosctl reset`, powers
    its server off, and deletes its Node object. A node that does not answer is not wiped.
 
@@ -88,7 +88,7 @@ class RemovedNode(ClusterNode):
         )
         # Check again: other nodes may have failed since the first check.
         placement = wait_for_removal(self.api, [self.name], self._change, self.urn)
-        self._is_drained = self.drain(placement) if has_pods else False
+        self._is_drained = self.drain_for_good(placement, self._change) if has_pods else False
 
     def remove(self) -> None:
         """Remove the node from etcd, wipe its disk, power it off and delete its Node object."""

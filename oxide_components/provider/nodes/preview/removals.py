@@ -37,6 +37,7 @@ def preview_removals(
     coming: Iterable[PlannedNode] = (),
     staying: Iterable[PlannedNode] = (),
     ended_pools: Collection[str] = (),
+    adds_workers_later: bool = False,
     after_repairs: bool = False,
 ) -> None:
     """
@@ -60,9 +61,11 @@ def preview_removals(
         ],
         staying=[*staying],
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
+        adds_workers_later=adds_workers_later,
     )
     try:
         api, pod_placement = quick_placement(recorded, leaving, change)
+        shortage = pod_placement.shortage_reason(api)
     except OxideError as error:
         log_info(
             urn,
@@ -70,7 +73,7 @@ def preview_removals(
             "this check before it removes a node",
         )
     else:
-        _report(urn, pod_placement, after_repairs=after_repairs)
+        _report(urn, pod_placement, shortage, after_repairs=after_repairs)
         warn_of_conditions(api, wanted)
 
 
@@ -108,8 +111,11 @@ def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Colle
             warn_of_losses(cluster, [server], cluster.urn)
 
 
-def _report(urn: str | None, pod_placement: Placement, *, after_repairs: bool) -> None:
-    if reason := pod_placement.never_reason() or pod_placement.not_now_reason():
+def _report(
+    urn: str | None, pod_placement: Placement, shortage: str | None, *, after_repairs: bool
+) -> None:
+    reason = pod_placement.never_reason() or pod_placement.not_now_reason()
+    if reason := reason or pod_placement.no_room_reason(shortage):
         # Only warn if the replacement workers may not exist yet. Data loss is always an error.
         if pod_placement.local_data or not after_repairs:
             raise LeftBehindError(reason)
@@ -120,6 +126,8 @@ def _report(urn: str | None, pod_placement: Placement, *, after_repairs: bool) -
             f"No other node accepts {listed(pod_placement.staying)} yet. These pods will stop when their "
             "nodes are removed, without a drain and regardless of PDBs",
         )
+    elif shortage:
+        log_warning(urn, f"Some pods stay Pending until the update has added room: {shortage}")
     if pod_placement.maybe_local:
         log_warning(urn, maybe_local_warning(pod_placement.maybe_local))
     if pod_placement.claims:

@@ -156,7 +156,13 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         news = _repair_nodes(news, olds.control_planes)
         staying = _staying(olds, news)
         try:
-            remove_nodes(removed, news, recorded=olds.control_planes, staying=staying)
+            remove_nodes(
+                removed,
+                news,
+                recorded=olds.control_planes,
+                staying=staying,
+                adds_workers_later=_adds_workers(olds, news),
+            )
             if former_names:
                 make_room(news, former_names, [node.name for node in staying])
         except UntouchedError:
@@ -200,6 +206,11 @@ def nodes_to_remove(
     adds_worker = any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
     superseded = [node for node in removed if adds_worker and node.role == ROLE_WORKER]
     return [node for node in removed if node not in superseded], [*deferred, *superseded]
+
+
+def _adds_workers(olds: RosterProps, news: RosterProps) -> bool:
+    adds_pool = not set(news.autoscaled_pools) <= set(olds.autoscaled_pools)
+    return adds_pool or any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
 
 
 def _needs_update(olds: RosterProps, news: RosterProps) -> bool:
@@ -302,6 +313,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
             coming=[*new_nodes(olds, news), *readmitted],
             staying=_staying(olds, news),
             ended_pools=ended_pools,
+            adds_workers_later=_adds_workers(olds, news),
             # Workers that an earlier run replaced are removed only after the new ones are healthy.
             after_repairs=not ended_pools and leaving.isdisjoint(olds.names),
         )

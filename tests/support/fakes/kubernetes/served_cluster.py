@@ -18,6 +18,9 @@ SERVICES = "/api/v1/namespaces/default/services"
 CHECK_SECONDS = 45
 SYNC_SECONDS = 3
 
+NODE_MEMORY = 8
+"""In GiB."""
+
 _EPOCH = datetime(2027, 1, 1, tzinfo=UTC)
 
 _client = cache(lambda: StoredObjects().client())
@@ -37,10 +40,7 @@ class ServedCluster(StoredObjects):
         self.services = {}
         self._time = 0.0
         for name in nodes:
-            spec = {"providerID": f"hcloud://{name}"}
-            metadata = {"name": name, "labels": {}}
-            self.add(NODES, {"metadata": metadata, "spec": spec, "status": readiness(True)})
-        self.nodes = self.named(NODES)
+            self.add_node(name)
         self.api = _client()
         monkeypatch.setattr(self.api, "request_to", self._answer)
         monkeypatch.setattr(KubernetesApi, "now", lambda _api: self._moment())
@@ -48,6 +48,21 @@ class ServedCluster(StoredObjects):
         monkeypatch.setattr("time.sleep", self.sleep)
         monkeypatch.setattr(Project, "for_preview", lambda _run, _cluster: self)
         monkeypatch.setattr(progress, "_log", self._log)
+
+    def add_node(self, name, labels=()):
+        spec = {"providerID": f"hcloud://{name}"}
+        metadata = {"name": name, "labels": dict(labels)}
+        self.add(NODES, {"metadata": metadata, "spec": spec, "status": readiness(True)})
+        self.nodes = self.named(NODES)
+
+    def free_memory(self, node):
+        controllers = self.controllers.values()
+        return NODE_MEMORY - sum(
+            controller.workload.memory
+            for controller in controllers
+            for replica in controller.replicas
+            if replica.node == node
+        )
 
     def deploy(self, workload):
         """Return the Service with the workload's name."""
@@ -180,7 +195,8 @@ class ServedService:
 
 
 def readiness(is_ready):
-    return {"conditions": [{"type": "Ready", "status": str(is_ready)}]}
+    conditions = [{"type": "Ready", "status": str(is_ready)}]
+    return {"conditions": conditions, "allocatable": {"memory": f"{NODE_MEMORY}Gi", "cpu": "4"}}
 
 
 _READY = readiness(True)

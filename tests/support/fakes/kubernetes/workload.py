@@ -47,6 +47,8 @@ class Workload:
     has_second_service: bool = False
     """Whether the Service `<name>-all` selects all replicas."""
     prefers_last_node: bool = False
+    memory: int = 0
+    """The request of each replica, in GiB."""
 
 
 @dataclass(eq=False)
@@ -117,8 +119,8 @@ class Controller:
             if index not in taken:
                 self._create(index)
         for replica in self.replicas:
-            if not replica.node and (node := self._node_for(replica)):
-                self._bind(replica, node)
+            if not replica.node:
+                self._schedule(replica)
             if replica.ready_at <= now:
                 replica.ready_at = inf
                 replica.raw["status"] = self._status("True")
@@ -149,7 +151,8 @@ class Controller:
             "creationTimestamp": self._cluster.timestamp(age),
             "ownerReferences": [{"kind": workload.kind, "controller": True, "uid": workload.name}],
         }
-        spec = {"nodeName": ""}
+        container = {"resources": {"requests": {"memory": f"{workload.memory}Gi"}}}
+        spec = {"nodeName": "", "containers": [container]}
         if workload.scheduling == "pinned":
             spec["nodeSelector"] = {HOST: workload.nodes[index]}
         conditions = [{"type": "PodScheduled", "status": "False"}]
@@ -159,13 +162,21 @@ class Controller:
         self.replicas.append(Replica(pod, index))
         return self.replicas[-1]
 
-    def _node_for(self, replica):
+    def _schedule(self, replica):
         nodes = self._cluster.schedulable_nodes()
+        nodes = [node for node in nodes if self._cluster.free_memory(node) >= self.workload.memory]
+        reason = (
+            "1 node(s) didn't match pod anti-affinity rules" if nodes else "1 Insufficient memory"
+        )
         if self.workload.scheduling == "pinned":
             nodes = [node for node in nodes if node == self.workload.nodes[replica.index]]
         elif self.workload.scheduling == "spread":
             nodes = [node for node in nodes if all(node != other.node for other in self.replicas)]
-        return nodes[-1 if self.workload.prefers_last_node else 0] if nodes else None
+        if nodes:
+            self._bind(replica, nodes[-1 if self.workload.prefers_last_node else 0])
+        else:
+            message = f"0/{len(self._cluster.nodes)} nodes are available: {reason}. preemption: no."
+            replica.raw["status"]["conditions"][0].update(reason="Unschedulable", message=message)
 
     def _bind(self, replica, node, age=0):
         replica.raw["spec"]["nodeName"] = node

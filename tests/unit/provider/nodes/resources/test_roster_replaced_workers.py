@@ -142,6 +142,43 @@ def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
     assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
+@pytest.fixture
+def full_nodes(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rescheduling, "shortage_reason", lambda *_: "too little is free")
+
+
+@pytest.mark.usefixtures("full_nodes")
+def test_no_worker_is_touched_if_the_others_are_full(cluster: FakeCluster) -> None:
+    with pytest.raises(LeftBehindError, match="too little is free"):
+        DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))
+    with pytest.raises(LeftBehindError, match=r"too little is free.*Nothing was touched"):
+        update_roster(roster_props(3, 3), roster_props(3, 1))
+
+    assert cluster.actions == []
+    assert cluster.cordoned() == []
+
+
+@pytest.mark.usefixtures("full_nodes")
+@pytest.mark.parametrize(
+    "news",
+    [{**roster_props(3, 2), "autoscaled_pools": ["burst"]}, roster_props(1, 4)],
+    ids=["a new autoscaled pool", "a new worker"],
+)
+def test_full_nodes_only_warn_if_the_update_adds_room_after_the_removal(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, news: dict[str, Any]
+) -> None:
+    warnings: list[str] = []
+    monkeypatch.setattr(removals, "log_warning", lambda _urn, text: warnings.append(text))
+
+    DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), news)
+    update_roster(roster_props(3, 3), news)
+
+    assert warnings == [
+        "Some pods stay Pending until the update has added room: too little is free"
+    ]
+    assert len(cluster.nodes) < 6
+
+
 def test_the_preview_warns_that_the_last_workers_are_not_drained(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,0 +1,379 @@
+"""A removal stops if its pods find no room on the other nodes, and only then. A node has 8 GiB."""
+
+import re
+
+import pytest
+
+from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
+from oxide_components.clients.kubernetes.objects import UNSCHEDULABLE
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.common.facts.naming import (
+    CLUSTER_AUTOSCALER,
+    NODE_GROUP_LABEL,
+    POOL_NODE_LABEL,
+)
+from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
+from oxide_components.provider.nodes.inputs import DrainInputs
+from oxide_components.provider.nodes.rescheduling import (
+    PLACE_TIMEOUT,
+    Change,
+    LeftBehindError,
+    refuse_left_behind,
+    wait_for_removal,
+)
+from oxide_components.provider.nodes.room_watch import NoRoomError
+from tests.support.fakes.kubernetes.served_cluster import ServedCluster, readiness
+from tests.support.fakes.kubernetes.stored_objects import APPS
+from tests.support.fakes.kubernetes.workload import PODS, Workload
+
+WORKER = {POOL_NODE_LABEL: "worker"}
+FULL = Workload("full", "1", memory=6)
+SHOP = Workload("shop", "22", memory=2)
+TO_INSIST = "`kubectl drain 2 --ignore-daemonsets --delete-emptydir-data`"
+
+
+@pytest.fixture
+def new_cluster(monkeypatch):
+    def create(*workloads, nodes="12"):
+        cluster = ServedCluster(monkeypatch, "")
+        for name in nodes:
+            cluster.add_node(name, WORKER)
+        for workload in workloads:
+            cluster.deploy(workload)
+        return cluster
+
+    return create
+
+
+def _check(cluster, names="2", **change):
+    refuse_left_behind(cluster.api, names, Change(leaving=[*names], **change), None)
+
+
+def _remove(cluster, names="2", drain_timeout=600, **change):
+    """Check, cordon and drain, as a removal does."""
+    _check(cluster, names, **change)
+    change = Change(leaving=[*names], **change)
+    inputs = DrainInputs(cluster_name="demo", drain_timeout=drain_timeout)
+    nodes = [ClusterNode(cluster.api, inputs, name) for name in names]
+    for node in nodes:
+        node.cordon()
+    for node in nodes:
+        node.drain_for_good(wait_for_removal(cluster.api, [node.name], change, None), change)
+
+
+def _pods(cluster, app):
+    return [replica.raw for replica in cluster.controllers[app].replicas]
+
+
+def _nodes(cluster, app):
+    return sorted(replica.node for replica in cluster.controllers[app].replicas)
+
+
+def _autoscale(cluster, most):
+    containers = [{"command": [f"--nodes=0:{most}:cx33:nbg1:burst"]}]
+    spec = {"template": {"spec": {"containers": containers}}}
+    cluster.add(f"{APPS}/deployments", {"metadata": {"name": CLUSTER_AUTOSCALER}, "spec": spec})
+
+
+def _at(cluster, second, action):
+    def act(*_):
+        if cluster.clock.now >= second:
+            cluster.before_request = lambda *_: None
+            action()
+
+    cluster.before_request = act
+
+
+def _requests(**requests):
+    return {"resources": {"requests": requests}}
+
+
+def test_pods_whose_sum_exceeds_the_free_memory_keep_their_node(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+
+    with pytest.raises(LeftBehindError) as caught:
+        _remove(cluster)
+
+    assert (
+        "4096Mi of memory is requested by pod default/shop-1, default/shop-2, but in total 2048Mi "
+        "is free on 1"
+    ) in str(caught.value)
+    assert TO_INSIST in str(caught.value)
+    assert cluster.writes == []
+
+
+def test_a_pod_that_exceeds_the_free_memory_of_each_node_keeps_its_node(new_cluster):
+    small = Workload("small", "2", memory=1)
+    large = Workload("large", "2", memory=3)
+    cluster = new_cluster(Workload("full", "13", memory=6), small, large, nodes="123")
+
+    with pytest.raises(LeftBehindError, match="pod default/large-1, but at most 2048Mi"):
+        _check(cluster)
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [
+        {"containers": [_requests(cpu="2500m"), _requests(cpu="2")]},
+        {"containers": [_requests(memory="3e9")]},
+        {"initContainers": [_requests(memory="3G")]},
+        {"initContainers": [{**_requests(memory="2Gi"), "restartPolicy": "Always"}]},
+        _requests(memory="3Gi"),
+    ],
+)
+def test_every_kind_of_request_counts(new_cluster, spec):
+    cluster = new_cluster(FULL, Workload("shop", "2", memory=1))
+    _pods(cluster, "shop")[0]["spec"].update(spec)
+
+    with pytest.raises(LeftBehindError, match="requested by pod default/shop-1"):
+        _check(cluster)
+
+
+@pytest.mark.parametrize(
+    ("spec", "fix"),
+    [
+        ({"taints": [{"key": "db", "effect": "NoSchedule"}]}, "add a worker"),
+        ({"unschedulable": True}, "run `kubectl uncordon 3`"),
+    ],
+)
+def test_the_room_of_a_node_that_rejects_the_pods_does_not_count(new_cluster, spec, fix):
+    cluster = new_cluster(FULL, SHOP, nodes="123")
+    cluster.nodes["3"]["spec"].update(spec)
+
+    with pytest.raises(LeftBehindError, match=fix):
+        _check(cluster)
+
+
+def test_an_autoscaled_pool_at_its_maximum_has_no_more_room(new_cluster):
+    cluster = new_cluster(Workload("full", "13", memory=7), SHOP)
+    cluster.add_node("3", {NODE_GROUP_LABEL: "burst"})
+    _autoscale(cluster, 1)
+
+    with pytest.raises(LeftBehindError, match="is free on 1, 3"):
+        _check(cluster)
+
+
+@pytest.mark.parametrize("kind", ["ReplicaSet", "StatefulSet"])
+@pytest.mark.parametrize("pdb", ["", "maxUnavailable"])
+def test_an_unschedulable_replacement_stops_the_drain_before_the_last_pod(new_cluster, kind, pdb):
+    """The pool could grow, so nothing is certain."""
+    shop = Workload("shop", "22", memory=3, kind=kind, pdb=pdb, stop_seconds=10)
+    cluster = new_cluster(FULL, shop)
+    _autoscale(cluster, 1)
+
+    with pytest.raises(NoRoomError) as caught:
+        _remove(cluster)
+
+    assert re.search(r"pod default/shop-\d \(.* 1 Insufficient memory\) for", str(caught.value))
+    assert TO_INSIST in str(caught.value)
+    cluster.sleep(30)
+    assert cluster.services["shop"].outages == []
+    assert _nodes(cluster, "shop") == ["2", "2"]
+
+
+@pytest.mark.parametrize("drain_timeout", [5, 600])
+def test_an_anti_affinity_puts_the_node_back_in_service(new_cluster, drain_timeout):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread", stop_seconds=30))
+
+    with pytest.raises((NoRoomError, DrainTimeoutError)):
+        _remove(cluster, drain_timeout=drain_timeout)
+
+    assert cluster.clock.now < PLACE_TIMEOUT + 10
+    cluster.sleep(30)
+    assert _nodes(cluster, "shop") == ["1", "2"]
+
+
+def test_a_single_pod_returns_to_its_node_if_the_free_memory_is_in_pieces(new_cluster):
+    workloads = [Workload(name, "2", memory=2) for name in "abc"]
+    cluster = new_cluster(Workload("full", "13", memory=5), *workloads, nodes="123")
+
+    with pytest.raises(NoRoomError, match="pod default/c-2"):
+        _remove(cluster)
+
+    cluster.sleep(1)
+    assert _nodes(cluster, "c") == ["2"]
+
+
+def test_a_later_node_is_not_drained_if_an_earlier_one_has_taken_the_room(new_cluster):
+    workloads = [Workload("a", "4", memory=1), Workload("b", "2", memory=3)]
+    residents = [Workload("full", "1", memory=5), Workload("fuller", "3", memory=7)]
+    cluster = new_cluster(*residents, *workloads, nodes="1234")
+
+    with pytest.raises(NoRoomError, match=r"pod default/b-1, .*`kubectl drain 2 4 "):
+        _remove(cluster, "42")
+
+    assert cluster.evicted == ["a-1"]
+    assert "2" in cluster.schedulable_nodes()
+
+
+def test_a_preempted_pod_stops_the_removal(new_cluster):
+    cluster = new_cluster(FULL, Workload("shop", "2", memory=4))
+    _pods(cluster, "shop")[0]["spec"]["priority"] = 1000
+
+    def preempt():
+        cluster.controllers["full"].terminate(_pods(cluster, "full")[0])
+        cluster.controllers["shop"].reconcile()
+        cluster.controllers["full"].reconcile()
+
+    _at(cluster, 1, preempt)
+    with pytest.raises(NoRoomError, match="pod default/full-2"):
+        _remove(cluster)
+
+
+def test_the_run_after_a_kill_does_not_take_oxides_evictions_for_consent(new_cluster):
+    cluster = new_cluster(FULL, Workload("shop", "2", memory=4))
+    cluster.api.set_unschedulable("2", True)
+    taint = {"key": UNSCHEDULABLE, "effect": "NoSchedule", "timeAdded": cluster.timestamp()}
+    cluster.nodes["2"]["spec"]["taints"] = [taint]
+    drain(cluster.api, "2", 60, None)
+    cluster.sleep(300)
+
+    with pytest.raises(NoRoomError, match="pod default/shop-2"):
+        _remove(cluster)
+
+    assert "2" in cluster.schedulable_nodes()
+
+
+def test_a_users_cordon_stays_and_is_named(new_cluster):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread"))
+    cluster.nodes["2"]["spec"]["unschedulable"] = True
+
+    with pytest.raises(NoRoomError, match="run `kubectl uncordon 2`"):
+        _remove(cluster)
+
+    assert cluster.schedulable_nodes() == ["1"]
+
+
+def test_a_node_that_the_user_has_drained_is_removed(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    cluster.nodes["2"]["spec"]["unschedulable"] = True
+    drain(cluster.api, "2", 60, None)
+    cluster.sleep(1)
+
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["", "1"]
+
+
+@pytest.mark.parametrize(("used", "requested"), [(4, 2), (8, 0)], ids=["exact fit", "no requests"])
+@pytest.mark.parametrize("kind", ["ReplicaSet", "StatefulSet"])
+def test_pods_that_fit_move_without_an_outage(new_cluster, used, requested, kind):
+    shop = Workload("shop", "22", memory=requested, kind=kind, stop_seconds=5)
+    cluster = new_cluster(Workload("full", "1", memory=used), shop)
+
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["1", "1"]
+    assert cluster.services["shop"].outages == []
+    assert cluster.warnings == []
+    assert cluster.clock.now < 45
+
+
+def test_the_pod_of_a_daemon_set_needs_no_other_node(new_cluster):
+    cluster = new_cluster(Workload("agent", "12", memory=6, kind="DaemonSet"))
+
+    _remove(cluster)
+
+    assert (cluster.evicted, cluster.clock.now) == ([], 0)
+
+
+@pytest.mark.parametrize("app", ["full", "shop"])
+def test_a_pod_that_was_pending_before_stops_nothing(new_cluster, app):
+    cluster = new_cluster(Workload("full", "1", memory=4), SHOP)
+    sibling = _pods(cluster, app)[0]
+    condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+    metadata = {**sibling["metadata"], "name": "waiting", "uid": "waiting"}
+    status = {"phase": "Pending", "conditions": [condition]}
+    cluster.add(PODS, {"metadata": metadata, "status": status})
+
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["1", "1"]
+
+
+def test_an_autoscaled_pool_that_can_grow_gets_the_time_to_do_so(new_cluster):
+    cluster = new_cluster(FULL, Workload("shop", "22", memory=3))
+    _autoscale(cluster, 1)
+    _at(cluster, 4 * PLACE_TIMEOUT, lambda: cluster.add_node("3", {NODE_GROUP_LABEL: "burst"}))
+
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["3", "3"]
+    assert cluster.services["shop"].outages == []
+
+
+def test_workers_that_are_created_first_may_have_room(new_cluster):
+    _check(new_cluster(FULL, SHOP), coming=[Place.planned("nbg1", "large")])
+
+
+def test_workers_that_are_created_afterwards_may_have_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+
+    _remove(cluster, adds_workers_later=True)
+
+    assert _nodes(cluster, "shop") == ["", "1"]
+
+
+def test_the_last_worker_is_removed_without_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    cluster.nodes["1"]["metadata"]["labels"] = {}
+
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["", "1"]
+
+
+def test_control_planes_that_run_all_pods_are_not_removed_without_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    for node in cluster.nodes.values():
+        node["metadata"]["labels"] = {}
+
+    with pytest.raises(LeftBehindError):
+        _check(cluster)
+
+
+def test_a_node_that_is_down_is_removed_without_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    cluster.nodes["2"]["status"] = readiness(False)
+
+    _remove(cluster)
+
+
+@pytest.mark.parametrize(
+    ("app", "part", "values"),
+    [
+        ("full", "spec", {"priority": -1}),
+        ("full", "status", {"phase": "Succeeded"}),
+        ("full", "metadata", {"deletionTimestamp": "2027-01-01T00:00:00Z"}),
+        ("full", "metadata", {"ownerReferences": [{"kind": "Job", "controller": True}]}),
+        ("shop", "spec", {"priority": -1}),
+        ("shop", "metadata", {"ownerReferences": []}),
+    ],
+)
+def test_pods_that_give_way_or_end_need_no_room(new_cluster, app, part, values):
+    cluster = new_cluster(FULL, SHOP)
+    _pods(cluster, app)[0][part].update(values)
+
+    _check(cluster)
+
+
+@pytest.mark.parametrize(
+    ("namespace", "reason"),
+    [("kube-system", "anti-affinity rules"), ("default", "topology spread constraints")],
+)
+def test_a_replica_that_has_to_wait_for_the_end_of_the_update_stops_nothing(
+    new_cluster, namespace, reason
+):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread"))
+
+    def relabel(*_):
+        for pod in cluster.named(PODS).values():
+            if not pod["spec"]["nodeName"]:
+                pod["metadata"]["namespace"] = namespace
+                pod["status"]["conditions"][0]["message"] = f"1 node(s) didn't match pod {reason}"
+
+    cluster.before_request = relabel
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["", "1"]
+    assert cluster.clock.now < 5
