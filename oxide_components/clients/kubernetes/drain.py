@@ -18,6 +18,7 @@ from oxide_components.errors import listed
 from .api import ApiUnavailableError, KubernetesApi
 from .objects import qualified_name
 from .scheduling import CORDON, Pod, tolerations_of
+from .unschedulable import controller_of, described, unschedulable_pods
 
 _MIRROR = "kubernetes.io/config.mirror"
 _FINISHED = frozenset({"Succeeded", "Failed"})
@@ -131,9 +132,27 @@ def drain(
     except WaitTimeoutError as error:
         now = time.monotonic()
         stuck = [pod for pod in pods if due.get(uid_of(pod), inf) - KUBELET_TIMEOUT < now]
-        raise DrainTimeoutError(f"{error}. {_stuck_fix(stuck[0]) if stuck else _FIX}") from None
+        fix = _stuck_fix(stuck[0]) if stuck else _room_fix(api, pods) or _FIX
+        raise DrainTimeoutError(f"{error}. {fix}") from None
     if volumes:
         comes_true(are_free, VOLUME_TIMEOUT)
+
+
+def _room_fix(api: KubernetesApi, pods: Sequence[Pod]) -> str | None:
+    """A PDB holds a pod while another replica has no node. One more replica would not help."""
+    held = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
+    controllers = set(filter(None, map(controller_of, held)))
+    try:
+        waiting = [pod for pod in unschedulable_pods(api) if controller_of(pod) in controllers]
+    except ApiUnavailableError:
+        return None
+    if not waiting:
+        return None
+    return (
+        f"The drain waits for {described(waiting)}, which no other node accepts. Add one more "
+        "worker first: increase the number of workers in a pool that can run the pod. You can "
+        "lower it again after the update"
+    )
 
 
 def _stuck_fix(pod: Mapping[str, Any]) -> str:

@@ -211,6 +211,30 @@ def test_a_drain_timeout_names_the_blocked_pod_and_its_pdb() -> None:
     )
 
 
+@pytest.mark.parametrize(("controller", "is_named"), [("web", True), ("other", False)])
+def test_a_drain_timeout_advises_a_worker_if_a_replica_of_the_blocked_pod_has_no_node(
+    controller: str, is_named: bool
+) -> None:
+    def owned_by(uid: str) -> list[Any]:
+        return [{"kind": "ReplicaSet", "uid": uid, "controller": True}]
+
+    cluster = Cluster(_pod("held", ownerReferences=owned_by("web")), blocked={"held": "budget"})
+    waiting = _pod("waiting", phase="Pending", ownerReferences=owned_by(controller))
+    message = "0/3 nodes are available: 1 Insufficient memory. preemption: no victims"
+    condition = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
+    waiting["status"]["conditions"] = [{**condition, "message": message}]
+    cluster.add(f"{DEFAULT}/pods", waiting)
+
+    with pytest.raises(OxideError) as caught:
+        _drain(cluster)
+
+    text = str(caught.value)
+    reason = "pod default/waiting (Unschedulable: 0/3 nodes are available: 1 Insufficient memory)"
+    assert (reason in text) is is_named
+    assert ("Add one more worker first" in text) is is_named
+    assert ("add a replica" in text) is not is_named
+
+
 def test_ctrl_c_interrupts_evictions_and_the_wait_for_volumes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
