@@ -115,6 +115,11 @@ class NodeGroup:
     The server types to try if the pool's own type is unavailable. Each gets its own autoscaler node
     group, because a node group has only one server type.
     """
+    closed_types: Sequence[str] = ()
+    """
+    The server types whose node groups cannot grow. The pool may have nodes of these types, which
+    the autoscaler would no longer scale down, and Oxide would replace, without their group.
+    """
 
     @property
     def name(self) -> str:
@@ -141,9 +146,8 @@ class NodeGroup:
         The pool's own server type comes first, followed by the fallback types in order of
         preference.
         """
-        fallbacks = {
-            f"{self.name}-{server_type}": server_type for server_type in self.fallback_types
-        }
+        others = (*self.fallback_types, *self.closed_types)
+        fallbacks = {f"{self.name}-{server_type}": server_type for server_type in others}
         return {self.name: self.pool.server_type, **fallbacks}
 
     @property
@@ -154,7 +158,10 @@ class NodeGroup:
         """
         pool = self.pool
         _, *others = self.types.items()
-        return [f"0:{pool.most}:{kind}:{pool.location}:{name}" for name, kind in others]
+        return [
+            f"0:{0 if kind in self.closed_types else pool.most}:{kind}:{pool.location}:{name}"
+            for name, kind in others
+        ]
 
 
 def autoscaler(
@@ -285,7 +292,7 @@ def _limit_flags(config: ClusterConfig, groups: Sequence[NodeGroup]) -> list[str
     """Limit the number of nodes, if full node groups would not fit the network or its CIDRs."""
     limit = config.node_limit
     fixed_nodes = config.control_planes + config.worker_count
-    autoscaled_nodes = sum(group.pool.most * len(group.types) for group in groups)
+    autoscaled_nodes = sum(group.pool.most * (1 + len(group.fallback_types)) for group in groups)
     return [f"{NODE_LIMIT}{limit}"] if fixed_nodes + autoscaled_nodes > limit else []
 
 

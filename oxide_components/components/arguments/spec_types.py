@@ -364,8 +364,9 @@ class WorkerPoolSettings(TypedDict, total=False):
     """Hetzner server type. A change drains the nodes. Default: `cx33`."""
     fallback_server_types: Sequence[str] | None
     """
-    Server types to try, in order, if `server_type` is sold out or has `autoscale.max` nodes. `[]`
-    disables the fallback. Default: `fallback_server_types` of the ControlPlane.
+    Server types to try, in order, if `server_type` is sold out. `[]` disables the fallback. An
+    autoscaled pool has none unless you list them here, because each type can add `autoscale.max`
+    nodes. Default: `fallback_server_types` of the ControlPlane.
     """
     location: str | None
     """

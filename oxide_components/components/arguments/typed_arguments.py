@@ -54,8 +54,9 @@ class WorkerPoolDict(TypedDict, total=False):
     """Hetzner server type. Default: `worker_server_type`. A change drains the nodes."""
     fallback_server_types: Sequence[str] | None
     """
-    Server types to try, in order, if `server_type` is sold out or has `autoscale.max` nodes. `[]`
-    disables the fallback. Default: the cluster's `fallback_server_types`.
+    Server types to try, in order, if `server_type` is sold out. `[]` disables the fallback. An
+    autoscaled pool has none unless you list them here, because each type can add `autoscale.max`
+    nodes. Default: the cluster's `fallback_server_types`.
     """
     location: str | None
     """

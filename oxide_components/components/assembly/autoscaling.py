@@ -89,7 +89,7 @@ def declare_autoscaled_pools(
 
 def _obstacle(config: ClusterConfig, group: NodeGroup) -> pulumi.Input[str]:
     """Return why the autoscaler cannot create nodes, so that the old ones must stay, or ""."""
-    types = list(group.types.values())
+    types = [group.pool.server_type, *group.fallback_types]
     location = group.pool.location
     if (catalogue := config.catalogue) and not catalogue.can_autoscale(types, location):
         ended = [name for name in types if not catalogue.is_offered(name, location)]
@@ -106,6 +106,25 @@ def _obstacle(config: ClusterConfig, group: NodeGroup) -> pulumi.Input[str]:
     # A preview that does not know the image must announce the replacements.
     obstacle = none_if_unknown(apply_all(reason, group.image, config.once_validated(is_deleted)))
     return pulumi.Output.unsecret(obstacle.apply(lambda text: text or ""))
+
+
+def _large_enough(config: ClusterConfig, pool: WorkerPoolConfig) -> list[str]:
+    least = config.memory.get(pool.server_type, 0)
+    return [name for name in pool.fallback_types if config.memory.get(name, inf) >= least]
+
+
+def _closed_types(config: ClusterConfig, pool: WorkerPoolConfig) -> list[str]:
+    """Return the cluster's fallback types, of which releases up to 0.14 have ordered nodes."""
+    if pool.fallback_server_types is not None:
+        return []
+    heir = pool.with_values(fallback_server_types=config.fallback_server_types)
+    catalogue = config.catalogue
+    # A type that Hetzner does not know stops the autoscaler.
+    return [
+        name
+        for name in _large_enough(config, heir)
+        if not catalogue or name in catalogue.server_types
+    ]
 
 
 def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: WorkerArgs) -> NodeGroup:
@@ -128,7 +147,6 @@ def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: WorkerArgs) -> 
     image = pulumi.Output.from_input(
         image_for(cluster.images, pool.server_type, cluster.scope.parent)
     )
-    least = config.memory.get(pool.server_type, 0)
 
     def expected(text: str) -> pulumi.Input[dict[str, Any]]:
         return input_of(
@@ -139,9 +157,8 @@ def _node_group(cluster: Assembly, pool: WorkerPoolConfig, join: WorkerArgs) -> 
         cluster=config.cluster_name,
         pool=pool,
         hetzner_labels=with_custom(hetzner_labels(pool), hetzner_labels(config)),
-        fallback_types=[
-            name for name in pool.fallback_types if config.memory.get(name, inf) >= least
-        ],
+        fallback_types=_large_enough(config, pool),
+        closed_types=_closed_types(config, pool),
         image=without_dependencies(image.apply(lambda id_: own_image or id_)),
         user_data=machine_config.apply(with_run_error(user_data, cluster.scope.parent)),
         expected=machine_config.apply(expected),

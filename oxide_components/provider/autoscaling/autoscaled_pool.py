@@ -34,7 +34,7 @@ from oxide_components.common.process.progress import (
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import SECRET, is_known, record
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.custom_labels import Labels, needs_relabelling, relabel
 from oxide_components.provider.hetzner.deletion_refusals import protection_refusal
 from oxide_components.provider.hetzner.project import (
@@ -282,6 +282,8 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         outdated = list(filter(news.is_outdated, servers))
         if not news.held:
             _refuse_protected(outdated)
+            if is_known(news.config):
+                _refuse_shrinking(news, servers, outdated)
         waits = f"waits ({news.held}): " if news.held else ""
         for server in outdated:
             log_info(news.urn, f"{waits}{server.name} is drained and deleted")
@@ -306,6 +308,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         servers = sorted(props.servers(), key=props.is_outdated)
         outdated = [server for server in servers if props.is_outdated(server) and not props.held]
         _refuse_protected(outdated)
+        _refuse_shrinking(props, servers, outdated)
         try:
             # Re-enable the pool's node groups in the autoscaler. Deleting a pool disables them
             # first, so they stay disabled if that deletion was interrupted or was limited by
@@ -484,6 +487,21 @@ def _wait_for_replacement(
 def _refuse_protected(servers: Iterable[BoundServer]) -> None:
     if reason := protection_refusal(servers):
         raise OxideError(reason)
+
+
+def _refuse_shrinking(
+    pool: AutoscaledPoolProps, servers: Sequence[BoundServer], outdated: Iterable[BoundServer]
+) -> None:
+    """A full pool deletes a node first, and a group that cannot grow orders no successor."""
+    closed = {group for group, option in pool.groups.items() if option.startswith("0:0:")}
+    names = [server.name for server in outdated if server.labels[NODE_GROUP_LABEL] in closed]
+    if names and len(servers) >= pool.most:
+        raise OxideError(
+            f"Replacing {listed(names)} could shrink pool {pool.pool}: it has {len(servers)} "
+            f"nodes, autoscale.max is {pool.most}, and it orders no more nodes of the cluster's "
+            f"fallback types. Increase autoscale.max to {len(servers) + 1}, or give the pool "
+            "fallback types of its own"
+        )
 
 
 def _replace_all(

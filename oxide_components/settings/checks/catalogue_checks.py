@@ -66,8 +66,8 @@ def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
         with suppress(InvalidSettingError):
             pool = group.pool
             if pool.most:
-                has_own_fix = bool(pool.autoscale and catalogue.servers)
-                offer = pool.server_type, pool.location, group.fallback_path, has_own_fix
+                own_fix = group.entry if pool.autoscale else ""
+                offer = pool.server_type, pool.location, group.fallback_path, own_fix
                 alike.setdefault(offer, []).append(group)
             if pool.autoscale or group.names - catalogue.servers:
                 yield from _size_problems(_type_path(group, settings), group, catalogue)
@@ -272,8 +272,12 @@ def _fallback_fix(group: Group, fallback: str, catalogue: Catalogue) -> tuple[st
     usual = catalogue.prices.get((pool.server_type, pool.location))
     if price and usual:
         fix += f" ({price:.2f} a month instead of {usual:.2f})"
-    entry = f"{group.fallback_path}[{len(pool.fallback_server_types or ())}]"
-    return f"{fix} with {group.fallback_path}", (entry, fallback)
+    path = group.fallback_path
+    if pool.autoscale:
+        fix += f", which allows up to {pool.most} further nodes,"
+        path = f"{group.entry}.fallbackServerTypes"
+    entry = f"{path}[{len(pool.fallback_server_types or ())}]"
+    return f"{fix} with {path}", (entry, fallback)
 
 
 def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalogue) -> list[str]:

@@ -67,8 +67,9 @@ class WorkerPoolConfig(SettingsGroup):
     """Hetzner server type. Default: `workerServerType`. A change drains the nodes."""
     fallback_server_types: tuple[kinds.FallbackType, ...] | None = None
     """
-    Server types to try, in order, if `serverType` is sold out or has `autoscale.max` nodes. `[]`
-    disables the fallback. Default: the cluster's `fallbackServerTypes`.
+    Server types to try, in order, if `serverType` is sold out. `[]` disables the fallback. An
+    autoscaled pool has none unless you list them here, because each type can add `autoscale.max`
+    nodes. Default: the cluster's `fallbackServerTypes`.
     """
     location: kinds.Location = ""
     """

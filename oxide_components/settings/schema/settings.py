@@ -494,7 +494,8 @@ class Settings(SettingsGroup):
         shared = self.given("fallback_server_types")
         return tuple(
             pool.with_values(fallback_server_types=shared)
-            if pool.given("fallback_server_types") is None
+            # The autoscaler would apply `max` to each type separately.
+            if pool.given("fallback_server_types") is None and not pool.given("autoscale")
             else pool
             for pool in (default, *others)
         )

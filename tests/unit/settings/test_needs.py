@@ -199,12 +199,13 @@ def test_autoscaled_nodes_are_kept_while_nothing_can_replace_them(stack: Stack) 
     stack.create(AUTOSCALED)
     stack.withdraw("retired", "cx43")
 
-    assert _hold_reason(stack.preview({})) == "cx43 cannot be ordered"
-    assert _hold_reason(stack.preview({"fallbackServerTypes": ["cpx42"]})) == ""
+    fallback = {"fallbackServerTypes": ["cpx42"]}
+    own_fallback = {"workerPools": [BURST | fallback]}
+
+    assert _hold_reason(stack.preview(fallback)) == "cx43 cannot be ordered"
+    assert _hold_reason(stack.preview(own_fallback)) == ""
     stack.withdraw("removed_type", "cx43")
-    assert (
-        _hold_reason(stack.preview({"fallbackServerTypes": ["cpx42"]})) == "cx43 cannot be ordered"
-    )
+    assert _hold_reason(stack.preview(own_fallback)) == "cx43 cannot be ordered"
 
 
 def test_a_deleted_image_blocks_only_new_servers(stack: Stack) -> None:

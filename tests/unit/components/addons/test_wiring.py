@@ -142,8 +142,9 @@ def test_the_approver_runs_before_the_cloud_controller_has_initialized_a_node() 
     assert "node.cloudprovider.kubernetes.io/uninitialized" in tolerated
 
 
-def _record_autoscaled(**settings: Any) -> Recorder:
+def _record_autoscaled(own_fallbacks: list[str] | None = None, **settings: Any) -> Recorder:
     pool = {"name": "batch", "autoscale": {"min": 1, "max": 5}, "server_type": "cax21"}
+    pool["fallback_server_types"] = own_fallbacks
     args = {
         "admin_cidrs": ["203.0.113.7/32"],
         "addons": {"cloud_controller": True},
@@ -173,8 +174,20 @@ def test_the_autoscaler_gets_its_node_configs_only_from_a_secret() -> None:
     assert "planted" not in str(deployment.inputs)
 
 
-def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() -> None:
+def test_the_clusters_fallback_types_add_no_autoscaled_node_and_keep_the_existing_ones() -> None:
     recorder = _record_autoscaled(fallback_server_types=["cpx32", "cax31"])
+    secret = recorder.named("x-autoscaler-config", SECRET)
+    first, second = sorted(json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"])
+    (container,) = recorder.named("x-autoscaler").inputs["spec"]["template"]["spec"]["containers"]
+
+    closed = f"0:0:cax31:nbg1:{first}-cax31"
+    assert second == f"{first}-cax31"
+    assert container["command"][-2:] == [f"--nodes=1:5:cax21:nbg1:{first}", f"--nodes={closed}"]
+    assert recorder.named("x-batch-nodes").inputs["fallback_options"] == [closed]
+
+
+def test_the_autoscaler_gets_a_group_of_lower_priority_for_each_fallback_type() -> None:
+    recorder = _record_autoscaled(["cax31"], fallback_server_types=["cpx32"])
     secret = recorder.named("x-autoscaler-config", SECRET)
     configs = json.loads(secret.inputs["stringData"]["cluster.json"])["nodeConfigs"]
     first, second = sorted(configs)

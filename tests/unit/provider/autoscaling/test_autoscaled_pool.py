@@ -515,6 +515,41 @@ def test_a_node_is_replaced_once_its_fallback_type_is_no_longer_listed(pool: Poo
     assert "remove demo-worker-3" in pool.fake.actions
 
 
+CLOSED = [f"0:0:cpx32:nbg1:{FALLBACK}"]
+
+
+def test_a_pool_above_its_maximum_keeps_the_nodes_of_a_closed_group(pool: Pool) -> None:
+    pool.max_nodes = 2
+    pool.servers[0].labels[NODE_GROUP_LABEL] = FALLBACK
+    for existing in pool.servers:
+        existing.labels["config"] = "new"
+    olds = pool.props(fallback_options=[f"0:2:cpx32:nbg1:{FALLBACK}"])
+
+    DictLifeCycle(AutoscaledPoolLifeCycle()).update(
+        "demo", olds, pool.props(fallback_options=CLOSED)
+    )
+
+    assert (len(pool.servers), pool.fake.actions) == (3, [])
+
+
+def test_a_node_of_a_closed_group_is_replaced_only_if_its_successor_can_come_first(
+    pool: Pool,
+) -> None:
+    pool.max_nodes = 3
+    pool.servers[0].labels[NODE_GROUP_LABEL] = FALLBACK
+    life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
+    props = pool.props(fallback_options=CLOSED)
+
+    for operation in (life_cycle.diff, life_cycle.update):
+        with pytest.raises(OxideError, match=r"Increase autoscale\.max to 4"):
+            operation("demo", props, props)
+    assert pool.fake.actions == []
+
+    pool.max_nodes = 4
+    life_cycle.update("demo", props, pool.props(fallback_options=CLOSED))
+    assert "remove demo-worker-1" in pool.fake.actions
+
+
 def test_fallback_node_groups_are_removed_and_added_with_their_pool(pool: Pool) -> None:
     pool.node_groups = [GROUP, FALLBACK, "other"]
     props = pool.props(fallback_options=[f"0:5:cpx32:nbg1:{FALLBACK}"])

@@ -240,6 +240,17 @@ def test_a_fallback_type_that_no_node_can_get_is_rejected(
     assert expected in problem
 
 
+def test_an_autoscaled_pool_is_advised_to_list_its_own_fallback_type() -> None:
+    burst = {"name": "burst", "autoscale": {"min": 1, "max": 2}}
+    values = {"workerPools": [burst], "addons.cloudController": True}
+    config = _config({**values, "fallbackServerTypes": ["cpx32"]}, replace(STOCK, has_orders=True))
+
+    assert config.pools[1].fallback_types == ()
+    (warning,) = config.warnings
+    assert "up to 2 further nodes" in warning
+    assert warning.endswith("'workerPools[0].fallbackServerTypes[0]' cpx32`")
+
+
 def test_each_pool_takes_the_listed_types_of_its_architecture_or_its_own_list() -> None:
     pools = [pool(serverType="cax21"), pool(name="b", fallbackServerTypes=[]), pool(name="c")]
     config = _config({"fallbackServerTypes": ["cpx32", "cx33"], "workerPools": pools}, STOCK)
