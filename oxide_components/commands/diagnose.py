@@ -12,6 +12,7 @@ from .findings.cluster import findings, verdict
 from .findings.finding import Finding, Severity
 from .findings.mismatches.check import Mismatches, check_mismatches
 from .findings.production import PAGE, Gap, production_gaps, state_backend
+from .findings.room import room_findings
 from .output.streams import print_json
 from .report_blocks import Line, Styled, Tone
 from .state.recorded_cluster import recorded_cluster
@@ -38,7 +39,8 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     survey = Survey(cluster, THOROUGH_TIMEOUT)
     survey.await_starting_pods()
     mismatches = check_mismatches(survey)
-    all_findings = findings(survey, pulumi.cluster, mismatches.findings, mismatches.before_refresh)
+    further_findings = [*mismatches.findings, *room_findings(survey)]
+    all_findings = findings(survey, pulumi.cluster, further_findings, mismatches.before_refresh)
     all_findings = with_blocked_addresses(survey, all_findings)
     all_findings = [finding.masked() for finding in all_findings]
     if as_json:

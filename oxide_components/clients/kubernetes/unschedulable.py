@@ -25,6 +25,12 @@ def is_unschedulable(pod: Pod) -> bool:
     return is_rejected and "deletionTimestamp" not in pod["metadata"]
 
 
+def lacks_resources(pod: Pod) -> bool:
+    """Return whether a node would accept the pod, if it were not full."""
+    reason = scheduling_failure(pod) or ""
+    return "Insufficient " in reason or "Too many pods" in reason
+
+
 def is_held_by_spread(pod: Pod) -> bool:
     """Return whether a node has room for the pod, but would violate its spread constraints."""
     return "topology spread constraints" in (scheduling_failure(pod) or "")
