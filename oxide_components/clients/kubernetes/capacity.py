@@ -7,6 +7,7 @@ Every doubt counts as room, because only the scheduler can tell that a pod fits.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
+from itertools import filterfalse
 from typing import Any, Final
 
 from oxide_components.common.formats.quantities import amount
@@ -21,6 +22,9 @@ _UNITS: Final = {"memory": "Mi", "cpu": "m"}
 
 _UNFINISHED: Final = "/api/v1/pods?fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed"
 
+Shares = Mapping[str, Mapping[str, Decimal]]
+"""The factor by which a node's resource will change, by the names of node and resource."""
+
 
 @dataclass(frozen=True)
 class Move:
@@ -30,14 +34,17 @@ class Move:
     nodes: frozenset[str]
 
 
-def shortage_reason(api: KubernetesApi, moves: Iterable[Move]) -> str | None:
+def shortage_reason(
+    api: KubernetesApi, moves: Iterable[Move], resized: Shares | None = None
+) -> str | None:
     """Name a pod, or several together, that request more than is free on their nodes."""
     moves = [move for move in moves if _has_requests(move.pod) and not is_expendable(move.pod)]
     if not moves:
         return None
     nodes = {node.name: node for node in api.list_nodes()}
-    residents = [pod for pod in active_pods(api) if not _belongs_to_job(pod)]
-    free = _FreeRoom(nodes, residents)
+    moving = {qualified_name(move.pod) for move in moves}
+    residents = [pod for pod in active_pods(api) if qualified_name(pod) not in moving]
+    free = _FreeRoom(nodes, filterfalse(_belongs_to_job, residents), resized or {})
     reasons = (
         free.shortage_reason(pods, names, resource)
         for pods, names in _competitors(moves)
@@ -57,8 +64,9 @@ def is_expendable(pod: Pod) -> bool:
 
 
 class _FreeRoom:
-    def __init__(self, nodes: Mapping[str, KubeNode], pods: Iterable[Pod]) -> None:
+    def __init__(self, nodes: Mapping[str, KubeNode], pods: Iterable[Pod], resized: Shares) -> None:
         self._nodes = nodes
+        self._resized = resized
         self._pods: dict[str, list[Pod]] = {}
         for pod in pods:
             self._pods.setdefault(pod["spec"].get("nodeName", ""), []).append(pod)
@@ -88,7 +96,8 @@ class _FreeRoom:
             return Decimal("Infinity")
         staying = [pod for pod in self._pods.get(name, ()) if _priority(pod) >= priority]
         used = sum(_request(pod, resource) for pod in staying)
-        return max(amount(node.allocatable[resource]) - used, Decimal())
+        share = self._resized.get(name, {}).get(resource, 1)
+        return max(amount(node.allocatable[resource]) * share - used, Decimal())
 
 
 def _competitors(moves: Sequence[Move]) -> Iterator[tuple[list[Pod], frozenset[str]]]:

@@ -227,10 +227,14 @@ class Placement:
             f"(docs/scaling.md, Moving a pool). {self.let_wait(pods)}"
         )
 
+    @property
+    def moves(self) -> list[Move]:
+        running = [verdict for verdict in self.verdicts if verdict.node not in self.broken]
+        return [verdict.move for verdict in running if verdict.move]
+
     def shortage_reason(self, api: KubernetesApi) -> str | None:
         """Name the pods for which the other nodes certainly lack CPU or memory."""
-        running = [verdict for verdict in self.verdicts if verdict.node not in self.broken]
-        return shortage_reason(api, [verdict.move for verdict in running if verdict.move])
+        return shortage_reason(api, [move for move in self.moves if move.nodes])
 
     def no_room_reason(self, shortage: str | None) -> str | None:
         """Return an error message if the result of `shortage_reason` forbids the removal."""
@@ -241,15 +245,12 @@ class Placement:
             f"{self.room_advice()}"
         )
 
-    def room_advice(self) -> str:
+    def room_advice(self, alternative: str = "Keep the nodes") -> str:
         registered = [node for node in self.nodes if node not in self.unregistered]
         fix = "add a worker, or lower the pods' requests or replicas"
         if self.cordoned:
             fix = f"run `kubectl uncordon {' '.join(sorted(self.cordoned))}`, {fix}"
-        return (
-            f"Keep the nodes, or make room before you remove them: {fix}. "
-            f"{self._let_wait_on(registered)}"
-        )
+        return f"{alternative}, or make room first: {fix}. {self._let_wait_on(registered)}"
 
     def erased_reason(self) -> str | None:
         """Return an error message if a removal would erase local volumes, else None."""
@@ -496,13 +497,15 @@ def _verdict(
         return all(place.suits(terms) for _, terms in constraints)
 
     tolerated = [place for place in others if place.is_tolerated_by(pod)]
-    verdict = Verdict(pod=qualified_name(pod), node=node, answer=Answer.YES, stays=not tolerated)
+    move = _move(pod, [place for place in [*tolerated, *growing] if fits(place)])
+    verdict = Verdict(
+        pod=qualified_name(pod), node=node, answer=Answer.YES, stays=not tolerated, move=move
+    )
     problems = [(place.name, place.problem_for(pod)) for place in tolerated if fits(place)]
     if problems and all(problem for _, problem in problems):
         return replace(verdict, answer=Answer.NOT_NOW, blocked_by=dict(reversed(problems)))
     if problems or any(map(fits, scalable)):
-        accepting = [place for place in [*tolerated, *growing] if fits(place)]
-        return replace(verdict, move=_move(pod, accepting))
+        return verdict
     # If every node has a taint that the pod does not tolerate, check whether a node would fit
     # without its taints.
     places = [*(tolerated or others), *scalable]
@@ -519,7 +522,7 @@ def _verdict(
 def _move(pod: Pod, places: Sequence[Place]) -> Move | None:
     """A node that is not Ready may recover in time, so its room counts. A cordon stays."""
     names = frozenset(place.name for place in places if not place.needs_uncordon)
-    is_uncertain = not names or any(place.is_planned for place in places)
+    is_uncertain = any(place.is_planned for place in places)
     return Move(pod, names) if has_controller(pod) and not is_uncertain else None
 
 

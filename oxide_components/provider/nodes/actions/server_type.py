@@ -24,6 +24,7 @@ from oxide_components.provider.machine_config.volume_changes import encrypted_vo
 from oxide_components.provider.nodes import disk_key
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.server_type_checks import obstacles
+from oxide_components.provider.nodes.smaller_type import refuse_smaller_type
 
 from . import readiness
 from .cluster_node import undo_on_failure, undo_or_warn
@@ -38,7 +39,11 @@ _CHANGE_TIME = 60
 
 
 def prepare(node: ManagedNode) -> None:
-    checked(node)
+    server = checked(node)
+    with explained(node.name):
+        new_type = node.project.client.server_types.get_by_name(node.wanted.server_type)
+    if new_type and not node.view.looks_down:
+        refuse_smaller_type(node.api, node.props, server.server_type, new_type)
     disk_key.refuse_type_change(node.api, node.view, node.wanted)
     # The disk's key can depend on the server's UUID, which may change with the type.
     if node.endpoint and not node.view.is_down and encrypted_volumes(node.view.config or ""):

@@ -52,7 +52,7 @@ class FakeServer:
         self.labels: dict[str, str] = {}
         self._address = cluster.addresses[name]
         self.private_net = [SimpleNamespace(ip=self._address)]
-        self.server_type = SimpleNamespace(name=server_type, architecture="x86")
+        self.server_type = SimpleNamespace(name=server_type, architecture="x86", cores=3, memory=4)
         self.primary_disk_size = 80
         self.location = SimpleNamespace(name="fsn1")
         self.status = "running"

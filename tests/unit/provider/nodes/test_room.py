@@ -1,6 +1,7 @@
 """A removal stops if its pods find no room on the other nodes, and only then. A node has 8 GiB."""
 
 import re
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,8 +13,9 @@ from oxide_components.common.facts.naming import (
     NODE_GROUP_LABEL,
     POOL_NODE_LABEL,
 )
+from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
-from oxide_components.provider.nodes.inputs import DrainInputs
+from oxide_components.provider.nodes.inputs import DrainInputs, NodeInputs
 from oxide_components.provider.nodes.rescheduling import (
     PLACE_TIMEOUT,
     Change,
@@ -22,6 +24,8 @@ from oxide_components.provider.nodes.rescheduling import (
     wait_for_removal,
 )
 from oxide_components.provider.nodes.room_watch import NoRoomError
+from oxide_components.provider.nodes.smaller_type import refuse_smaller_type
+from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.fakes.kubernetes.served_cluster import ServedCluster, readiness
 from tests.support.fakes.kubernetes.stored_objects import APPS
 from tests.support.fakes.kubernetes.workload import PODS, Workload
@@ -377,3 +381,30 @@ def test_a_replica_that_has_to_wait_for_the_end_of_the_update_stops_nothing(
 
     assert _nodes(cluster, "shop") == ["", "1"]
     assert cluster.clock.now < 5
+
+
+def _halve_memory(cluster, *new_workers):
+    node = NodeInputs(cluster_name="demo", node_name="2", role="worker", pool="worker")
+    for name in new_workers:
+        wanted = WantedNode(name=name, role="worker", pool="b", server_type="", talos_version="")
+        Handovers.of(node).record_wanted(wanted)
+    old = SimpleNamespace(name="cx33", memory=8, cores=4)
+    refuse_smaller_type(cluster.api, node, old, SimpleNamespace(name="cx23", memory=4, cores=2))
+
+
+@pytest.mark.parametrize("others", ["", "1"])
+def test_a_node_keeps_its_type_if_its_pods_would_have_no_room(new_cluster, others):
+    full = Workload("full", others, memory=7)
+    cluster = new_cluster(full, Workload("shop", "22", memory=3), nodes=f"2{others}")
+
+    with pytest.raises(LeftBehindError, match=f"2 stays cx33.*default/shop-1.*{TO_INSIST}"):
+        _halve_memory(cluster)
+
+    _halve_memory(cluster, "3")
+
+
+@pytest.mark.parametrize(("used", "requested"), [(8, 2), (5, 3)], ids=["at home", "spread out"])
+def test_a_node_gets_a_smaller_type_if_its_pods_fit(new_cluster, used, requested):
+    shop = Workload("shop", "22", memory=requested)
+
+    _halve_memory(new_cluster(Workload("full", "1", memory=used), shop))
