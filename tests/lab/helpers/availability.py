@@ -111,6 +111,26 @@ def deployment(replicas: int) -> Mapping[str, object]:
     }
 
 
+def run_large_pods(stack: Stack, name: str, replicas: int, memory: str, **spec: object) -> None:
+    """Run a Deployment whose pods request this memory, and have these further fields."""
+    labels = {"app": name}
+    container = {"name": name, "image": "nginx", "resources": {"requests": {"memory": memory}}}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], **spec}}
+    stack.apply(
+        {
+            "apiVersion": "apps/v1",
+            "kind": "Deployment",
+            "metadata": {"name": name, "namespace": "default"},
+            "spec": {
+                "replicas": replicas,
+                "selector": {"matchLabels": labels},
+                "template": template,
+            },
+        }
+    )
+    stack.kubectl("rollout", "status", f"deployment/{name}", "--timeout=180s")
+
+
 def disruption_budget(available: int) -> Mapping[str, object]:
     """A PDB that keeps this many replicas available."""
     return {

@@ -19,6 +19,7 @@ from tests.lab.helpers.availability import (
     disruption_budget,
     monitor_availability,
     run_application,
+    run_large_pods,
 )
 from tests.lab.helpers.interrupted_runs import interrupt
 from tests.lab.helpers.stacks import SERVER, TRACEBACK, Stack
@@ -201,6 +202,14 @@ def test_a_protected_worker_blocks_the_scale_down(stack: Stack) -> None:
 
     # Follow the message's advice for the remaining tests.
     worker.change_protection(delete=False, rebuild=False).wait_until_finished()
+
+
+def test_full_workers_block_the_scale_down(stack: Stack) -> None:
+    run_large_pods(stack, "large", 3, "5Gi")
+    stack.set("workers", "1")
+    _assert_refused(stack, "of memory is requested by pod default/large-")
+
+    stack.kubectl("delete", "deployment", "large", "--cascade=foreground")
 
 
 def test_the_preview_lists_the_nodes_to_remove_in_order(stack: Stack) -> None:

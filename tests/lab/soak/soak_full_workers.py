@@ -1,0 +1,109 @@
+"""Workers without room, with the real scheduler. A cx33 has 8 GB, and a cx43 has 16 GB."""
+
+import re
+import shlex
+from collections.abc import Callable
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.drain import drain
+from tests.lab.helpers.addons import enable_addons
+from tests.lab.helpers.autoscaler_stand_in import autoscaler
+from tests.lab.helpers.availability import (
+    APPLICATION,
+    disruption_budget,
+    monitor_availability,
+    run_large_pods,
+)
+from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.stacks import TRACEBACK, Stack
+
+_RULE = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}}
+ONE_PER_NODE = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [_RULE]}}
+
+
+def _failed_up(stack: Stack, *texts: str) -> str:
+    run = stack.run("up", "--yes", "--skip-preview")
+    assert run.code != 0, run.text
+    assert all(text in run.text for text in texts), run.text
+    assert TRACEBACK not in run.text
+    return run.text
+
+
+def _await_all_pods(stack: Stack) -> None:
+    stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=60s")
+
+
+def _worker_types(stack: Stack) -> list[str]:
+    servers = stack.cloud.servers.get_all(label_selector=f"cluster={stack.name},role=worker")
+    return sorted(server.server_type.name for server in servers)
+
+
+def test_an_unschedulable_replacement_keeps_the_node_until_the_user_drains_it(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("apart", controlPlanes=1, workers=2)
+    stack.up()
+    run_large_pods(stack, APPLICATION, 2, "1Gi", affinity=ONE_PER_NODE)
+    stack.set("workers", 1)
+
+    # This is what a killed run leaves behind.
+    api = KubernetesApi(stack.outputs()["kubeconfig"])
+    api.set_unschedulable("apart-worker-2", True)
+    eventually("the cordon's taint", lambda: api.node("apart-worker-2").cordoned_at)
+    drain(api, "apart-worker-2", 60, None)
+    for _ in ("after the kill", "from the start"):
+        error = _failed_up(stack, "pod default/web-", "anti-affinity", "put back in service")
+        _await_all_pods(stack)
+        assert len(stack.consistent_nodes()) == 3
+
+    stack.kubectl(*shlex.split(re.findall("`kubectl (drain [^`]*)`", error)[0]))
+    stack.up()
+    assert stack.consistent_nodes() == ["apart-cp-1", "apart-worker-1"]
+    stack.discard()
+
+
+def test_full_workers_get_a_larger_type_with_one_more_worker_and_keep_it(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("larger", controlPlanes=1, workers=2, rollout__drainTimeout=20)
+    stack.up()
+    run_large_pods(stack, APPLICATION, 4, "3Gi")
+    stack.apply(disruption_budget(3))
+    stack.set("workerServerType", "cx43")
+
+    with monitor_availability(stack, 3) as availability:
+        _failed_up(stack, "Insufficient memory", "Add one more worker first")
+        stack.set_all({"workers": 3, "rollout.drainTimeout": 120})
+        stack.up()
+        stack.set("workers", 2)
+        stack.up()
+    assert availability.shortages == []
+    assert _worker_types(stack) == ["cx43"] * 2
+
+    run_large_pods(stack, APPLICATION, 10, "3Gi")
+    stack.set("workerServerType", "cx33")
+    _failed_up(stack, "larger-worker-1 stays cx43", "of memory is requested")
+    assert len(stack.consistent_nodes()) == 3
+    stack.discard()
+
+
+def test_an_autoscaled_pool_takes_the_pods_of_a_removed_worker_up_to_its_maximum(
+    new_stack: Callable[..., Stack],
+) -> None:
+    stack = new_stack("burst", controlPlanes=1, workers=2)
+    pool = {"workerPools[0].name": "extra", "workerPools[0].autoscale.max": 1}
+    stack.set_all({**pool, "fallbackServerTypes[0]": "cpx32"})
+    enable_addons(stack, "cloudController")
+    stack.up()
+    run_large_pods(stack, APPLICATION, 2, "5Gi")
+
+    with autoscaler(stack) as failures:
+        stack.set("workers", 1)
+        stack.up()
+        _await_all_pods(stack)
+        stack.kubectl("scale", f"deployment/{APPLICATION}", "--replicas=3")
+        eventually("a finding", lambda: "no node has room" in stack.diagnose().stdout)
+        assert not stack.planned()
+        assert _worker_types(stack) == ["cx33"] * 2
+    assert failures == []
+    stack.discard()
