@@ -3,7 +3,7 @@ Predict whether the pods of nodes that are removed or restarted can run on other
 
 For each pod, there are three possible results (`Answer`): it can be rescheduled now, it can be
 rescheduled once an unavailable node is back, or it fits on no other node. CPU and memory are
-checked for a removal only, for all its pods together.
+checked separately, for all pods together.
 """
 
 from collections import Counter

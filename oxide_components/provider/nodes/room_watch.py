@@ -86,7 +86,7 @@ class RoomWatch:
         evicted = []
         for controller, (spare, *others) in replicas.items():
             is_only_here = 1 + len(others) == self._expected[controller]
-            if others and is_only_here and evict_pod(self._api, spare) is None:
+            if others and is_only_here and self._try_eviction(spare):
                 evicted.append(spare)
         if evicted:
             self.await_places()
@@ -122,6 +122,13 @@ class RoomWatch:
         """Raise NoRoomError if the pods of nodes that have left already took the room."""
         if reason := self._prediction.shortage_reason(self._api):
             raise self._error(reason)
+
+    def _try_eviction(self, pod: Pod) -> bool:
+        """The drain tries again, and reports a failure."""
+        try:
+            return evict_pod(self._api, pod) is None
+        except ApiUnavailableError:
+            return False
 
     def _stranded_pods(self) -> list[Pod]:
         rejected = [

@@ -273,6 +273,20 @@ def test_pods_that_fit_move_without_an_outage(new_cluster, used, requested, kind
     assert cluster.clock.now < 45
 
 
+def test_a_failed_first_eviction_is_repeated(new_cluster):
+    cluster = new_cluster(SHOP)
+
+    def fail_once(_method, path):
+        if path.endswith("/eviction"):
+            cluster.before_request = lambda *_: None
+            raise ConnectionRefusedError
+
+    cluster.before_request = fail_once
+    _remove(cluster)
+
+    assert _nodes(cluster, "shop") == ["1", "1"]
+
+
 def test_the_pod_of_a_daemon_set_needs_no_other_node(new_cluster):
     cluster = new_cluster(Workload("agent", "12", memory=6, kind="DaemonSet"))
 
