@@ -292,7 +292,7 @@ def _limit_flags(config: ClusterConfig, groups: Sequence[NodeGroup]) -> list[str
     """Limit the number of nodes, if full node groups would not fit the network or its CIDRs."""
     limit = config.node_limit
     fixed_nodes = config.control_planes + config.worker_count
-    autoscaled_nodes = sum(group.pool.most * (1 + len(group.fallback_types)) for group in groups)
+    autoscaled_nodes = sum(group.pool.most * len(group.types) for group in groups)
     return [f"{NODE_LIMIT}{limit}"] if fixed_nodes + autoscaled_nodes > limit else []
 
 
