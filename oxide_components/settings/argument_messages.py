@@ -63,6 +63,7 @@ def with_arguments(message: str, form: Form) -> str:
     if form == "pool":
         # All other settings belong to the cluster, which may have any form.
         message = message.replace("hetznerLabels", "hetzner_labels")
+        message = message.replace("fallbackServerTypes", "fallback_server_types")
         return message.replace("rollout.skipNodes", "skip_nodes")
 
     def renamed(match: re.Match[str]) -> str:
