@@ -47,6 +47,8 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
             "remove the cluster from the state",
         )
         return
+    for subject in survey.servers.unrecorded:
+        yield Consequence(subject, "is not in the stack's state", "run `oxide recover`")
     yield from _missing(survey)
     for report in survey.nodes:
         yield from _unexpected(survey, report) if report.server else ()

@@ -9,11 +9,20 @@ from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.commands.terminal import spans
 from oxide_components.errors import listed
+from oxide_components.provider.nodes.view import Power
 
 from .finding import Consequence, Finding
 from .hetzner import is_unrecorded
 
 _MOST_DETAILS: Final = 3
+
+_REFUSED_ORDER: Final = (
+    "After Hetzner's error resource_unavailable, first add a server type with the same "
+    "architecture and at least as much memory to fallbackServerTypes, or to a pool's own list if "
+    "it has one. After resource_limit_exceeded, request a higher quota in the Hetzner Console, or "
+    "use fewer nodes. For its other errors, see docs/troubleshooting.md#pulumi-up-fails"
+)
+"""Pulumi records no error for an order that Hetzner refuses, and calls no error hook."""
 
 
 def with_last_update(
@@ -74,12 +83,25 @@ def _next_step(survey: Survey) -> str:
     if update.pending:
         return "if it is still running, wait for it; otherwise run `oxide recover`"
     command = "`pulumi up`"
-    if any(is_unrecorded(survey, report) for report in survey.nodes):
+    if _has_unrecorded_objects(survey):
         command = "`oxide recover`"
     elif survey.cluster.installed_releases & set(survey.incomplete_releases or ()):
         command = "`pulumi up --refresh`"
     if update.errors:
-        return f"fix the cause, or revert your change to the settings. Then run {command}"
-    if update.interrupted:
+        step = f"fix the cause, or revert your change to the settings. Then run {command}"
+    elif update.interrupted:
         return f"run {command}, which resumes it"
-    return f"run {command}, which resumes it or reports the cause"
+    else:
+        step = f"run {command}, which resumes it or reports the cause"
+    return f"{step}. {_REFUSED_ORDER}" if _lacks_servers(survey) else step
+
+
+def _has_unrecorded_objects(survey: Survey) -> bool:
+    if survey.servers and survey.servers.unrecorded:
+        return True
+    return any(is_unrecorded(survey, report) for report in survey.nodes)
+
+
+def _lacks_servers(survey: Survey) -> bool:
+    """The state lists the nodes only once the control planes have their primary IPs."""
+    return not survey.nodes or any(report.observed.power == Power.GONE for report in survey.nodes)

@@ -1,6 +1,6 @@
 """Query Hetzner for a cluster's servers, their prices and the available server types."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Network
@@ -8,12 +8,14 @@ from typing import Any
 
 from hcloud import Client
 
+from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER
 from oxide_components.clients.hetzner.billing import look_up_billing
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
+from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.common.facts.naming import LABEL_CLUSTER
-from oxide_components.provider.hetzner.ownership import stack_label_in
+from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, LABEL_CLUSTER, LABEL_POOL
+from oxide_components.provider.hetzner.ownership import belongs, stack_label_in
 from oxide_components.provider.hetzner.temporary_access import Access, TemporaryFirewalls
 from oxide_components.settings.catalogue import Catalogue, catalogue_of
 
@@ -31,6 +33,8 @@ class Servers:
     """All load balancers in the project."""
     firewalls: Sequence[Any]
     temporary_access: Sequence[Access] = ()
+    unrecorded: Sequence[str] = ()
+    """What an unfinished update has created besides servers, and has not saved in the state."""
 
 
 def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
@@ -62,6 +66,7 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         selector = f"{LABEL_CLUSTER}={cluster.name}"
         firewalls = threads.submit(client.firewalls.get_all, label_selector=selector)
         accesses = threads.submit(TemporaryFirewalls(client, stack, [cluster.name]).accesses)
+        unrecorded = threads.submit(lambda: list(_unrecorded(cluster, view)))
         if view.is_elsewhere:
             return Servers(
                 is_elsewhere=True, by_node={}, images={}, load_balancers=(), firewalls=()
@@ -80,7 +85,24 @@ def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
         load_balancers=balancers.result(),
         firewalls=firewalls.result(),
         temporary_access=accesses.result(),
+        unrecorded=unrecorded.result(),
     )
+
+
+def _unrecorded(cluster: RecordedCluster, view: View) -> Iterator[str]:
+    if cluster.outputs["kubeconfig"] and not cluster.last_update.is_unfinished:
+        return
+    # Other pools belong to other stacks.
+    pools: set[str | None] = {node.pool for node in cluster.nodes}
+    if cluster.has_own_control_planes:
+        pools |= {CONTROL_PLANE_POOL, None}
+    for (type_token, _), resource in view.unrecorded.items():
+        # `oxide replace --new-address` gives a worker an IP that is never in the state.
+        if type_token == SERVER or (type_token == PRIMARY_IP and resource.assignee_id):
+            continue
+        is_of_cluster = belongs(resource.labels, cluster.name, cluster.identity.get("uid"))
+        if is_of_cluster and resource.labels.get(LABEL_POOL) in pools:
+            yield f"{KINDS[type_token]} {resource.name}"
 
 
 def prices_of(

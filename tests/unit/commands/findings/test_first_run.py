@@ -2,6 +2,7 @@
 
 import pytest
 
+from oxide_components.common.facts import naming
 from tests.support.fakes.commands.surveyed_cluster import KUBERNETES, NAMES, SurveyedCluster
 from tests.support.fakes.nodes.cluster import service_text
 from tests.support.fakes.nodes.scripted_talosctl import failure, output
@@ -108,3 +109,14 @@ def test_nothing_counts_as_checked_that_could_not_be_asked(new) -> None:
 
     new.roster["nodes"].clear()
     assert new.status()["not_checked"].keys() >= {"etcd", "versions and machine configs"}
+
+
+def test_a_network_that_the_state_lacks_needs_recover(new) -> None:
+    new.resources[:] = [new.resource("ClusterIdentity", "identity")]
+    for server in new.cloud.servers.get_all():
+        server.delete()
+    assert "run `pulumi up`" in new.findings()["cluster"]
+
+    new.cloud.networks.create("demo", "10.0.0.0/16", labels=naming.labels("demo"))
+
+    assert "oxide recover`" in new.findings()["cluster"]

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from oxide_components.common.facts import naming
 from oxide_components.engine.life_cycle import INTERRUPTED
 from tests.support.fakes.commands.surveyed_cluster import NAMES, NOT_READY, TALOS, SurveyedCluster
 
@@ -82,3 +83,40 @@ def test_a_node_at_which_the_update_failed_keeps_its_fix(upgrading):
 
     assert list(findings) == ["last update", WORKER_1]
     assert "hcloud server reset" in findings[WORKER_1]
+
+
+def _plan_worker(demo: SurveyedCluster) -> None:
+    """An update has recorded a new worker, and has failed before it had a server."""
+    demo.roster["nodes"].append({"name": "demo-worker-3", "role": "worker", "pool": "worker"})
+    demo.record("NodeConfig", "demo-worker-3", node_name="demo-worker-3")
+
+
+def test_a_missing_server_gets_the_cures_for_a_refused_order(demo):
+    _plan_worker(demo)
+
+    finding = only_finding(demo)
+
+    assert re.search("resource_unavailable.*fallbackServerTypes.*limit_exceeded.*quota", finding)
+
+
+def test_an_update_that_has_its_servers_gets_no_advice_on_stock(upgrading):
+    assert "fallbackServerTypes" not in only_finding(upgrading)
+
+
+@pytest.mark.parametrize(
+    ("pool", "uid", "command"),
+    [
+        ("worker", "own", "oxide recover"),
+        ("of-another-stack", "own", "pulumi up"),
+        ("worker", "namesake", "pulumi up"),
+    ],
+)
+def test_the_object_of_a_lost_response_needs_recover(demo, pool, uid, command):
+    demo.identity["uid"] = "own"
+    _plan_worker(demo)
+    labels = {**naming.labels("demo", pool=pool), naming.LABEL_UID: uid}
+    demo.cloud.placement_groups.create("demo-group", "spread", labels)
+
+    finding = only_finding(demo, command)
+
+    assert ("placement group demo-group: is not in the" in finding) == (command != "pulumi up")
