@@ -27,6 +27,9 @@ empty, the partition is not mounted.
 _USUAL_TIME = 3.0
 """Seconds within which etcd normally responds, unless it is down or its disk is slow."""
 
+_LARGEST_EMPTY = 100_000
+"""Bytes. A new database has about 20 kB, and an API server's first start adds several hundred."""
+
 NO_SPACE = "NOSPACE"
 """The alarm of a full database. etcd's only other alarm is CORRUPT."""
 
@@ -86,6 +89,11 @@ class MemberStatus:
     def is_voting(self) -> bool:
         """Whether the member counts towards quorum. An alarm does not stop it from voting."""
         return not self.not_voting_reason
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no API server has ever written to the database."""
+        return self.is_voting and 0 < self.size < _LARGEST_EMPTY
 
     @property
     def is_full(self) -> bool:

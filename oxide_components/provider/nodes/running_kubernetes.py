@@ -17,6 +17,7 @@ from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
+from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.naming import (
@@ -26,6 +27,7 @@ from oxide_components.common.facts.naming import (
     ROLE_CONTROL_PLANE,
 )
 from oxide_components.common.facts.versions import oldest
+from oxide_components.config_commands import set_command
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import dump, is_known, record
@@ -34,6 +36,8 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.machine_config.config_diff import api_server_tag
+
+from .connection import missing_images_advice
 
 
 @record
@@ -68,6 +72,22 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
         self._checked[news.urn] = seen or (olds and _assumed(olds, news)) or news.version
         return replace(news, running=seen or running)
 
+    def check(
+        self, olds: RunningKubernetesProps | None, news: RunningKubernetesProps
+    ) -> Iterable[str]:
+        """Reject a new version for a cluster that cannot start its first one."""
+        if olds is None or not is_known(news.version) or not news.running:
+            return []
+        is_new = news.version not in (olds.version, news.running)
+        if not (is_new and (advice := _first_start_advice(olds))):
+            return []
+        revert = set_command("kubernetesVersion", news.running)
+        return [
+            f"oxide:kubernetesVersion: {news.version} cannot be installed, because Kubernetes has "
+            f"never started, and an upgrade needs its API. {advice}. If {news.running} has images, "
+            f"run {revert} and `pulumi up` instead, and change the version once the cluster runs"
+        ]
+
     def call(self, props: RunningKubernetesProps) -> dict[str, Any]:
         # Query the cluster if `--target` made Pulumi skip this resource's `check`.
         version = self._checked.get(props.urn) or _oldest_api_server(props, is_new=False)
@@ -94,6 +114,17 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
         self.for_new_servers: pulumi.Output[str] = without_dependencies(
             pulumi.Output.unsecret(version)
         )
+
+
+def _first_start_advice(cluster: RunningKubernetesProps) -> str:
+    """Only an empty etcd proves that a cluster without an API server has never had one."""
+    if not (cluster.talosconfig and cluster.control_planes):
+        return ""
+    first = cluster.control_planes[0]
+    with Talosctl(cluster.talosconfig) as talosctl:
+        machine = TalosNode(talosctl, first.name, first.private_address, [first])
+        is_empty = etcd.member_status(talosctl, first).is_empty
+        return missing_images_advice(machine) if is_empty else ""
 
 
 def _adds_control_plane(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> bool:

@@ -1,5 +1,8 @@
 """Which Kubernetes version new machine configs get. tests/model has whole updates."""
 
+import json
+import re
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -11,6 +14,8 @@ from oxide_components.provider.nodes.running_kubernetes import (
     RunningKubernetesLifeCycle,
 )
 from tests.support import recording
+from tests.support.fakes.nodes.cluster import service_text
+from tests.support.fakes.nodes.scripted_talosctl import output, write_talosctl
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
 OLD = "1.35.4"
@@ -90,3 +95,43 @@ def test_without_control_plane_servers_the_version_comes_from_the_last_run(
 
     assert life_cycle.call(inputs) == {"version": version}
     assert checked.inputs["running"] == OLD
+
+
+@pytest.mark.parametrize(
+    ("version", "etcd_size", "containers", "is_rejected"),
+    [
+        (NEW, "20 kB", "", True),
+        (OLD, "20 kB", "", False),
+        (NEW, "1.2 MB", "", False),
+        (NEW, "20 kB", "kube-system/pod:kube-apiserver:51c7 image 0 CONTAINER_EXITED", False),
+    ],
+    ids=["corrected version", "same version", "cluster that has run", "image exists"],
+)
+def test_a_new_version_is_rejected_only_if_the_first_one_cannot_start(
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+    version: str,
+    etcd_size: str,
+    containers: str,
+    is_rejected: bool,
+) -> None:
+    config = f"{{cluster: {{apiServer: {{image: 'registry.k8s.io/kube-apiserver:v{OLD}'}}}}}}"
+    responses = {
+        "etcd status": output("NODE   LEADER   DB SIZE", f"node   a1       {etcd_size}"),
+        "service": output(service_text()),
+        "containers": output(containers),
+        "get machineconfig": output(json.dumps({"spec": config})),
+    }
+    write_talosctl(tmp_path, {"10.0.0.11": responses})
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: OLD)
+    first = {"name": "demo-cp-1", "private_address": "10.0.0.11", "public_address": "192.0.2.1"}
+    inputs = {"cluster_name": "demo", "talosconfig": "{}", "control_planes": [first]}
+
+    checked = DictLifeCycle(RunningKubernetesLifeCycle()).check(
+        {**inputs, "version": OLD, "running": OLD}, {**inputs, "version": version}
+    )
+
+    assert len(checked.failures) == is_rejected
+    for failure in checked.failures:
+        assert re.search(f"`pulumi destroy`.*set kubernetesVersion {OLD}`", failure.reason)
