@@ -76,6 +76,7 @@ class MemberStatus:
     """The status that one etcd member reports."""
 
     not_voting_reason: str = ""
+    is_learner: bool = False
     id: int | None = None
     leader: str = ""
     alarms: Sequence[Alarm] = ()
@@ -348,12 +349,14 @@ def member_status(talosctl: Talosctl, node: Endpoint) -> MemberStatus:
     errors = row.get("ERRORS", "")
     leader = row.get("LEADER", "")
     reason = _ALARM.sub("", errors).strip(", ")
-    if not reason and row.get("LEARNER") == "true":
+    is_learner = row.get("LEARNER") == "true"
+    if not reason and is_learner:
         reason = "is a learner and does not vote yet"
     elif not reason and not leader.strip("0"):
         reason = "has no leader"
     return MemberStatus(
         not_voting_reason=reason,
+        is_learner=is_learner,
         id=int(row["MEMBER"], 16) if _HEXADECIMAL.fullmatch(row.get("MEMBER", "")) else None,
         leader=leader,
         alarms=[Alarm(kind, int(member or 0)) for member, kind in _ALARM.findall(errors)],

@@ -60,14 +60,29 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
             "corrupt (docs/restore.md#which-case-is-mine)",
         ).as_consequence(when=survey.is_control_plane_changing)
         return
+    learners = [node.name for node in failed if node.member and node.member.is_learner]
     for node in failed:
         if node.member and "etcd" not in node.given_up:
-            talosctl = f"talosctl -n {node.address}"
-            step = (
-                f"look at `{talosctl} service etcd`, and try `{talosctl} reboot`. If that does not "
-                f"help, run `oxide replace {node.name}`, which erases the disk"
-            )
+            step = _member_fix(node, learners)
             yield Finding(node.name, f"etcd: {node.member.not_voting_reason}", step)
+
+
+def _member_fix(node: NodeReport, learners: Sequence[str]) -> str:
+    replacement = f"run `oxide replace {node.name}`, which erases the disk"
+    if node.name in learners:
+        # Talos promotes a member only in the start of etcd that has found its data directory empty.
+        return (
+            "Talos retries the promotion for ten minutes after the node has joined, and never "
+            f"after a reboot. Wait that long. If it is still a learner, {replacement}"
+        )
+    talosctl = f"talosctl -n {node.address}"
+    step = (
+        f"look at `{talosctl} service etcd`, and try `{talosctl} reboot`. If that does not help, "
+        f"{replacement}"
+    )
+    if learners:
+        return f"if it is new, it joins by itself once {listed(learners)} votes. Otherwise {step}"
+    return step
 
 
 def _space(answers: Sequence[_Answer]) -> Iterator[Finding]:

@@ -103,5 +103,5 @@ def clear_stale_member(talosctl: Talosctl, props: NodeInputs) -> None:
         return None
 
     if others:
-        fix = "A member that hangs needs a reboot: `oxide diagnose` shows the command"
+        fix = "Another member may hang as a learner: `oxide diagnose` shows the fix"
         wait_for(f"{name} to join etcd", urn, props.node_timeout, reason, fix=lambda: fix)

@@ -51,13 +51,15 @@ def test_an_alarm_does_not_hide_a_lost_quorum(demo: SurveyedCluster) -> None:
     assert "has no quorum" in demo.findings()["etcd"]
 
 
-def test_a_stuck_learner_is_no_lost_quorum(demo: SurveyedCluster) -> None:
+def test_a_stuck_learner_is_no_lost_quorum_and_must_not_reboot(demo: SurveyedCluster) -> None:
     demo.machine("demo-cp-2")["status"] = {"LEARNER": "true"}
     demo.machine("demo-cp-3")["status"] = {"LEADER": "0"}
     findings = demo.findings()
 
     assert "etcd" not in findings
-    assert "`talosctl -n 10.0.0.12 reboot`" in findings["demo-cp-2"]
+    assert "oxide replace demo-cp-2`" in findings["demo-cp-2"]
+    assert "reboot`" not in findings["demo-cp-2"]
+    assert "joins by itself once demo-cp-2 votes" in findings["demo-cp-3"]
 
 
 @pytest.mark.slow
