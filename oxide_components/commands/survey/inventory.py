@@ -49,7 +49,9 @@ class HetznerInventory:
         # Volumes come first, so that the server of each one is listed.
         self.volumes = {str(volume.id): volume for volume in project.all("volume")}
         self.servers = {server.id: server for server in project.all("server")}
-        self.balancers = project.all("load balancer", SERVICE_LABEL)
+        self.all_balancers = project.all("load balancer")
+        self.balancers = [entry for entry in self.all_balancers if SERVICE_LABEL in entry.labels]
+        """The load balancers of cloud controllers."""
         owner = {cluster.name: cluster.identity.get("uid")}
         self.nodes: dict[str, BoundServer] = by_node(
             self.servers.values(), owner, cluster.server_ids
@@ -126,6 +128,20 @@ class KubernetesInventory:
             for claim in claims_of(pod) | ephemeral_claims_of(pod):
                 pods["/".join(claim)].append(pod)
         return pods
+
+    def last_warning(self, subject: Manifest, reason: str) -> str | None:
+        """Return the message of an object's latest warning event with this reason."""
+        key = subject["metadata"]["uid"], reason
+        return self._warnings.get(key)
+
+    @cached_property
+    def _warnings(self) -> dict[tuple[str, str], str]:
+        events = self._api.items("/api/v1/events?fieldSelector=type%3DWarning")
+        events.sort(key=lambda event: event.get("lastTimestamp") or "")
+        return {
+            (event["involvedObject"].get("uid"), event.get("reason", "")): event.get("message", "")
+            for event in events
+        }
 
 
 class StateInventory:

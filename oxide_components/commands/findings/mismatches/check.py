@@ -1,6 +1,6 @@
 """Runs the comparison for `oxide diagnose`, `status` and `reconnect`. It changes nothing."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from oxide_components.clients.hetzner.billing import Billing
@@ -25,7 +25,9 @@ from oxide_components.errors import OxideError
 from .attachments import attachment_findings
 from .balancers import balancer_findings
 from .claims import claim_findings
+from .pending import pending_findings
 from .released import released_findings
+from .services import service_findings
 from .workers import worker_findings
 
 
@@ -45,7 +47,7 @@ def check_mismatches(survey: Survey) -> Mismatches:
     survey.topics.append(Topic.MISMATCHES)
     try:
         comparison = Comparison.of(survey.cluster, _ready_api(survey))
-        mismatches = lasting_mismatches(comparison)
+        mismatches = lasting_mismatches(comparison, _all_findings)
         released = released_findings(comparison, _billing(survey))
         return replace(mismatches, findings=[*mismatches.findings, *released])
     except OxideError as error:
@@ -67,12 +69,29 @@ def brief_findings(survey: Survey) -> list[Finding]:
     return findings
 
 
-def lasting_mismatches(comparison: Comparison) -> Mismatches:
+def _findings(comparison: Comparison) -> list[Finding]:
+    workers = comparison.outdated_workers.values()
+    return [
+        *worker_findings(workers, comparison.restore, can_reconnect=True),
+        *attachment_findings(comparison),
+        *claim_findings(comparison),
+        *balancer_findings(comparison),
+    ]
+
+
+def _all_findings(comparison: Comparison) -> list[Finding]:
+    """Add what `oxide reconnect` does not wait for."""
+    return [*_findings(comparison), *service_findings(comparison), *pending_findings(comparison)]
+
+
+def lasting_mismatches(
+    comparison: Comparison, find: Callable[[Comparison], list[Finding]] = _findings
+) -> Mismatches:
     """Ask Hetzner before and after Kubernetes, so that a concurrent change is no mismatch."""
-    suspects = {(finding.subject, finding.problem) for finding in _findings(comparison)}
+    suspects = {(finding.subject, finding.problem) for finding in find(comparison)}
     if suspects:
         comparison = comparison.with_current_hetzner()
-    current = _findings(comparison)
+    current = find(comparison)
     is_outdated = any(not worker.error for worker in comparison.outdated_workers.values())
     is_due = is_outdated or (suspects and lost_volumes(comparison))
     return Mismatches(
@@ -108,13 +127,3 @@ def _ready_api(survey: Survey) -> KubernetesApi:
         raise OxideError("the Kubernetes API does not answer")
     kubeconfig = survey.cluster.outputs["kubeconfig"]
     return TimedApi(kubeconfig, 6 * THOROUGH_TIMEOUT, survey.ready_api_servers)
-
-
-def _findings(comparison: Comparison) -> list[Finding]:
-    workers = comparison.outdated_workers.values()
-    return [
-        *worker_findings(workers, comparison.restore, can_reconnect=True),
-        *attachment_findings(comparison),
-        *claim_findings(comparison),
-        *balancer_findings(comparison),
-    ]

@@ -118,3 +118,19 @@ class Shop:
         metadata = {"namespace": "shop", "name": uid, "uid": uid, "annotations": annotations}
         spec = {"type": "LoadBalancer", "ports": [{"port": port}]}
         self.kubernetes.add(f"{SHOP}/services", {"metadata": metadata, "spec": spec})
+
+    def served_service(self, uid, created="2026-01-01T00:00:00Z", **annotations):
+        """Add a Service to which the cloud controller has given an address."""
+        self.service(uid, **annotations)
+        service = self.kubernetes.objects[f"{SHOP}/services/{uid}"]
+        finalizers = ["service.kubernetes.io/load-balancer-cleanup"]
+        service["metadata"] |= {"finalizers": finalizers, "creationTimestamp": created}
+        service["status"] = {"loadBalancer": {"ingress": [{"ip": "192.0.2.80"}]}}
+        return service
+
+    def warning(self, uid, reason, message):
+        event = {"type": "Warning", "reason": reason, "message": message}
+        metadata = {"namespace": "shop", "name": f"{uid}.{reason}"}
+        self.kubernetes.add(
+            f"{SHOP}/events", {"metadata": metadata, "involvedObject": {"uid": uid}, **event}
+        )

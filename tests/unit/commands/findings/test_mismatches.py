@@ -302,3 +302,64 @@ def test_load_balancers_with_another_owner_are_silent(demo, shop):
     shop.service("new", **{NAME: "adopted"})
 
     assert demo.findings() == {}
+
+
+@pytest.mark.parametrize("holder", ["front", "second"])
+@pytest.mark.parametrize("is_named", [True, False])
+def test_a_shared_load_balancer_goes_back_to_its_first_service(demo, shop, holder, is_named):
+    balancer = shop.balancer("afront", labels={"hcloud-ccm/service-uid": holder})
+    shop.served_service("second", "2026-02-01T00:00:00Z", **{NAME: "afront"})
+    shop.served_service("front", **({NAME: "afront"} if is_named else {}))
+
+    finding = _only_finding(demo)
+
+    assert finding.startswith("Service shop/front: problem: shares")
+    assert _commands(finding)[0].split(" && ")[:2] == [
+        f"hcloud load-balancer add-label --overwrite {balancer.id} hcloud-ccm/service-uid=front",
+        f"kubectl -n shop annotate service second {NAME}-",
+    ]
+
+
+def test_a_service_with_the_address_of_a_deleted_load_balancer_is_a_problem(demo, shop):
+    shop.served_service("front")
+
+    assert _only_finding(demo).startswith("Service shop/front: problem: shows an address")
+
+
+def test_services_that_have_or_need_no_load_balancer_of_the_controller_are_silent(demo, shop):
+    for uid in ("one", "other"):
+        shop.balancer(uid)
+        shop.served_service(uid, **{NAME: "one"})
+    shop.balancer("own", labels={})
+    shop.served_service("adopter", **{NAME: "own"})
+    shop.served_service("metallb")["metadata"]["finalizers"] = []
+    shop.served_service("classed")["spec"]["loadBalancerClass"] = "io.cilium/node"
+    shop.served_service("leaving")["metadata"]["deletionTimestamp"] = "2026-01-02T00:00:00Z"
+    shop.served_service("new")["status"] = {}
+
+    assert demo.findings() == {}
+
+
+def test_a_quota_that_keeps_a_pvc_or_service_pending_is_a_problem(demo, shop):
+    shop.claim("db")
+    shop.served_service("front")["status"] = {}
+    shop.warning("db", "ProvisioningFailed", "volumes size limit exceeded")
+    shop.warning("front", "SyncLoadBalancerFailed", "load balancer limit exceeded")
+
+    findings = demo.findings()
+
+    assert re.match("problem: .*volumes size limit exceeded -> .*quota", findings["PVC shop/db"])
+    assert re.match("problem: .*balancer limit exceeded", findings["Service shop/front"])
+
+
+def test_failures_that_are_over_or_of_another_driver_are_silent(demo, shop):
+    shop.bound_volume("bound")
+    shop.claim("foreign", "cache", storageClassName="longhorn")
+    shop.claim("waiting", "unused")
+    shop.balancer("front")
+    shop.served_service("front")
+    for uid in ("bound", "foreign", "deleted"):
+        shop.warning(uid, "ProvisioningFailed", "volumes size limit exceeded")
+    shop.warning("front", "SyncLoadBalancerFailed", "load balancer limit exceeded")
+
+    assert demo.findings() == {}

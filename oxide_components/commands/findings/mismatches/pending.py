@@ -1,0 +1,34 @@
+"""Reports the PVCs and Services whose controller has failed to create a volume or load balancer."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.volumes.comparison import Comparison
+
+from .services import controlled_services, has_address
+
+_FIX: Final = (
+    "if the error names a limit, request a higher quota in the Hetzner Console, or delete unused "
+    "{objects}. Otherwise see docs/troubleshooting.md#a-pvc-or-load-balancer-is-pending. The "
+    "controller tries again by itself"
+)
+
+
+def pending_findings(comparison: Comparison) -> Iterator[Finding]:
+    kubernetes = comparison.kubernetes
+    for name, claim in kubernetes.claims.items():
+        spec = claim["spec"]
+        if spec.get("volumeName") or spec.get("storageClassName") not in kubernetes.storage_classes:
+            continue
+        if error := kubernetes.last_warning(claim, "ProvisioningFailed"):
+            yield Finding(f"PVC {name}", f"gets no volume: {error}", _FIX.format(objects="volumes"))
+    for service in controlled_services(comparison):
+        if has_address(service):
+            continue
+        if error := kubernetes.last_warning(service, "SyncLoadBalancerFailed"):
+            subject = f"Service {qualified_name(service)}"
+            yield Finding(
+                subject, f"gets no address: {error}", _FIX.format(objects="load balancers")
+            )
