@@ -21,7 +21,11 @@ from oxide_components.engine.scope import Scope
 from oxide_components.errors import reads_stack
 from oxide_components.own_command import spelled
 from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
-from oxide_components.provider.addons.chart_objects import ChartObject, chart_objects
+from oxide_components.provider.addons.chart_objects import (
+    APPROVER_BINDING,
+    ChartObject,
+    chart_objects,
+)
 from oxide_components.provider.addons.cloud_nodes import CloudNodes, CloudNodesProps
 from oxide_components.provider.addons.existing_classes import ExistingClasses, ExistingClassesProps
 from oxide_components.provider.addons.needed_crds import needed_crds
@@ -132,9 +136,9 @@ class Addons:
         values = [input_of(chart, lambda own: own.values) for chart in enabled]
         # A Python program's values are always stored as secrets, but its messages show them.
         is_secret = "addons" in self._config.secret_keys and reads_stack(self._config.form)
-        objects = computed(
-            partial(_objects, enabled, is_secret=is_secret), self._deleting_classes, *values
-        )
+        has_approver = self._config.signs_kubelet_certificates
+        objects_of = partial(_objects, enabled, is_secret=is_secret, has_approver=has_approver)
+        objects = computed(objects_of, self._deleting_classes, *values)
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
             releases=[type(chart).chart for chart in enabled],
@@ -255,8 +259,9 @@ def _objects(
     deleting: Sequence[str],
     *user_values: Mapping[str, Any],
     is_secret: bool,
+    has_approver: bool,
 ) -> Any:
-    objects: list[ChartObject] = []
+    objects: list[ChartObject] = [APPROVER_BINDING] if has_approver else []
     for chart, values in zip(charts, user_values, strict=True):
         has_secret_names = is_secret and "storageClasses" in values
         merged = values

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import STORAGE_CLASSES, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, owned_by
+from oxide_components.common.facts.naming import CERTIFICATE_APPROVER
 from oxide_components.common.formats.paths import value_at
 from oxide_components.engine.properties import record
 from oxide_components.settings.chart_lists import mappings_in
@@ -79,6 +80,12 @@ class ChartObject:
         return f"{self.kind.lower()}/{self.placeholder or self.name}"
 
 
+APPROVER_BINDING: Final = ChartObject(
+    release=CERTIFICATE_APPROVER, kind="ClusterRoleBinding", name=CERTIFICATE_APPROVER
+)
+"""The certificate approver has no chart. Its official manifests share only this with Oxide's."""
+
+
 def chart_objects(
     release: str, values: Mapping[str, Any], *, is_secret: bool = False
 ) -> Iterator[ChartObject]:
@@ -100,6 +107,9 @@ def chart_objects(
 
 def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) -> Iterator[str]:
     """Yield an error for the objects in the cluster that Helm could not take over or update."""
+    if release == APPROVER_BINDING.release:
+        yield from _approver_conflicts(api)
+        return
     setting = SETTING_OF_RELEASE[release]
     foreign = []
     removals = []
@@ -128,6 +138,18 @@ def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) 
         f"does not take over {', '.join(foreign)}. Revert the setting to keep these objects. To "
         f"replace them, run `{' && '.join(commands)}`, and then `pulumi up`"
     )
+
+
+def _approver_conflicts(api: KubernetesApi) -> Iterator[str]:
+    live = api.call("GET", f"{_COLLECTIONS[APPROVER_BINDING.kind]}/{APPROVER_BINDING.name}")
+    if live and value_at(live, "roleRef.name") != CERTIFICATE_APPROVER:
+        yield (
+            f"addons.metricsServer and talos.signedKubeletCertificates install {CERTIFICATE_APPROVER}, "
+            "which conflicts with what is already installed in the cluster. Revert the setting to "
+            "keep that installation. To replace it, remove it from your manifests, run `kubectl "
+            f"delete {APPROVER_BINDING} namespace/{CERTIFICATE_APPROVER} --ignore-not-found`, and "
+            "then `pulumi up`"
+        )
 
 
 def _is_owned(metadata: Mapping[str, Any], release: str) -> bool:

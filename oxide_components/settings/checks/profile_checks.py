@@ -1,6 +1,7 @@
 """Runs the checks that need all patches and firewall rules of a node together."""
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
@@ -14,11 +15,12 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, p
 from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.policy import unless_recorded
-from oxide_components.settings.schema.invalid_values import known
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, known
 
 from .cilium_conflicts import Agent
 from .combined_patches import documents_of, startup_problems
 from .copied_patches import cluster_dns_warnings, image_warnings, placeholder_warnings
+from .duplicate_manifests import duplicate_problems
 from .helm_values import own_cilium_values
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
@@ -128,6 +130,8 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
             # The selector can be older than the CSI driver, which the recorded patches do not show.
             formats_pvc = (problem.reason, problem.level) == (MATCHES_PVC, ONLY_NEW)
             yield unless_recorded(problem) if formats_pvc else problem
+    with suppress(InvalidSettingError):
+        yield from duplicate_problems(settings, documents_of(profiles[0].patches))
     if known(lambda: _routes_with_bpf(settings), False):
         for profile in profiles:
             yield from kubespan_warnings(documents_of(profile.patches, is_worker=profile.is_worker))

@@ -343,3 +343,10 @@ def test_private_workers_of_the_autoscaler_have_no_firewall() -> None:
         "false",
         "false",
     )
+
+
+@pytest.mark.parametrize("has_approver", [True, False])
+def test_the_approver_is_checked_for_conflicts_only_if_it_is_installed(has_approver: bool) -> None:
+    drift = _record_cluster(metrics_server=has_approver).named("x-release-drift")
+
+    assert ("kubelet-serving-cert-approver" in str(drift.inputs)) == has_approver

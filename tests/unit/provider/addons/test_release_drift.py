@@ -1,9 +1,13 @@
 """`pulumi up --refresh` restores what was deleted from a Helm release."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.engine.properties import dump
 from oxide_components.provider.addons import release_drift
+from oxide_components.provider.addons.chart_objects import APPROVER_BINDING
 from oxide_components.provider.addons.release_drift import ReleaseDrift
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM, StoredObjects
@@ -135,3 +139,14 @@ def test_a_refresh_downloads_a_release_once(cluster, engine, monkeypatch):
     engine.refresh()
 
     assert sum("cilium" in path for path in paths) == 1
+
+
+@pytest.mark.parametrize("prefix", ["certificates:", ""], ids=["official manifest", "Oxide's own"])
+def test_only_a_foreign_approver_keeps_oxides_from_being_installed(cluster, engine, prefix):
+    name = APPROVER_BINDING.name
+    binding = {"metadata": {"name": name}, "roleRef": {"name": prefix + name}}
+    cluster.add("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", binding)
+    refusal = pytest.raises(FailedError, match=f"kubectl delete clusterrolebinding/{name}")
+
+    with refusal if prefix else nullcontext():
+        engine.up({**WANTED, "objects": dump([APPROVER_BINDING])})
