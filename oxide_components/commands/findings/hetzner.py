@@ -138,8 +138,8 @@ def fits_disk(survey: Survey, report: NodeReport, server_type: str) -> bool:
 
 def _missing(survey: Survey) -> Iterator[Finding]:
     reports = [node for node in survey.nodes if node.recorded]
-    # Before the bootstrap there is no data to restore, so every server can be created again.
-    with_data = reports if survey.is_bootstrapped else []
+    # Before the bootstrap, and in a pool's stack, no server has data that needs a restore.
+    with_data = reports if survey.is_bootstrapped and survey.cluster.has_own_control_planes else []
     created = [node for node in with_data if node.recorded and node.recorded.has_server]
     if created and not any(node.server for node in reports):
         yield Finding("Hetzner", "has none of the cluster's servers", _RESTORE)

@@ -302,9 +302,20 @@ class _State:
         own = [inputs for inputs in self._inputs if inputs["cluster_name"] == name]
         credentials = {key: inputs[key] for inputs in own for key in CREDENTIALS if inputs.get(key)}
         if partial:
-            credentials = dict.fromkeys(CREDENTIALS, "") | credentials
+            credentials = {
+                "kubeconfig": self._pool_kubeconfig(name),
+                "talosconfig": "",
+            } | credentials
         outputs = {**credentials, "nodes": [], "join": {"name": name}}
         return RecordedCluster(outputs, self) if credentials.keys() == CREDENTIALS else None
+
+    def _pool_kubeconfig(self, name: str) -> str:
+        """A stack with only a `WorkerPool` has it in its last resource, for lack of `ApiGate`."""
+        for resource in of_type(self.resources, "ReplacedWorkers"):
+            inputs = unwrapped(resource["inputs"])
+            if inputs["cluster_name"] == name:
+                return str(inputs.get("kubeconfig", ""))
+        return ""
 
 
 def _read_state(pulumi: PulumiCli) -> _State:

@@ -112,6 +112,8 @@ def test_a_pool_of_another_program_joins_shrinks_and_leaves(cluster: Stack, pool
 
     assert re.search(r'name *: "demo-batch-1"', planned)
     assert cluster.ready_nodes() == ["demo-batch-1", "demo-batch-2", *others]
+    status = pool.oxide("status", "--timeout=20")
+    assert status.returncode == 0, status.stdout + status.stderr
 
     pool.set("count", 1)
     assert pool.planned()["delete", SERVER] == 1
