@@ -210,7 +210,7 @@ def _certificates(survey: Survey) -> Iterator[Finding]:
             "look at `kubectl get csr` and `kubectl -n kube-system describe pods -l "
             f"app.kubernetes.io/name={CERTIFICATE_APPROVER}`. If the approver is missing, run "
             "`pulumi config set --path talos.signedKubeletCertificates true` and `pulumi up "
-            "--refresh`. Meanwhile, read logs with `talosctl -n NODE logs -k ID`",
+            "--refresh`. Meanwhile, read logs with `talosctl -n NODE logs --namespace cri ID`",
         )
 
 

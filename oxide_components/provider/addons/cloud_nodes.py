@@ -35,10 +35,10 @@ _PODS = (
 
 # Not `kubectl logs`: it fails while a kubelet waits for a signed serving certificate.
 _READ_ITS_LOG = (
-    "; find the container hcloud-cloud-controller-manager with `talosctl -n NODE containers -k` on "
-    "each node, and read its log with `talosctl -n NODE logs -k ID`. A restored cluster can have an "
-    "old Hetzner token. In that case, continue with docs/restore.md#after-a-restore, whose last "
-    "step replaces the token"
+    "; find the container hcloud-cloud-controller-manager with `talosctl -n NODE containers "
+    "--namespace cri` on each node, and read its log with `talosctl -n NODE logs --namespace cri "
+    "ID`. A restored cluster can have an old Hetzner token. In that case, continue with "
+    "docs/restore.md#after-a-restore, whose last step replaces the token"
 )
 
 

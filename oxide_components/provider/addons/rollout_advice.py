@@ -12,8 +12,8 @@ _MOST_SHOWN: Final = 3
 
 # A kubelet that requests a signed serving certificate gets none until Cilium works.
 _WITHOUT_KUBECTL: Final = (
-    " If kubectl cannot read the log, find the container with `talosctl -n NODE containers -k`, and "
-    "run `talosctl -n NODE logs -k ID`."
+    " If kubectl cannot read the log, find the container with `talosctl -n NODE containers "
+    "--namespace cri`, and run `talosctl -n NODE logs --namespace cri ID`."
 )
 
 

@@ -276,10 +276,10 @@ def test_talosctl_reaches_no_node_unless_one_is_named(stack: Stack) -> None:
 
 
 def test_a_log_is_read_through_talos_as_documented(stack: Stack) -> None:
-    listed = stack.talosctl("-n", "10.0.0.11", "containers", "-k")
+    listed = stack.talosctl("-n", "10.0.0.11", "containers", "--namespace", "cri")
     (node, container), *_ = re.findall(r"^(\S+) .*└─ (\S+:kube-apiserver\S*)", listed, re.MULTILINE)
 
-    assert "apiserver" in stack.talosctl("-n", node, "logs", "-k", container)
+    assert "apiserver" in stack.talosctl("-n", node, "logs", "--namespace", "cri", container)
 
 
 def test_replacing_the_kubeconfig_changes_no_server_or_node(stack: Stack) -> None:

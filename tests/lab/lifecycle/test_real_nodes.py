@@ -81,7 +81,7 @@ def test_all_nodes_run_the_real_talos(stack: Stack) -> None:
         node_info = node["status"]["nodeInfo"]
         assert node_info["osImage"] == f"Talos ({DEFAULT_TALOS_VERSION})"
         assert node_info["containerRuntimeVersion"].startswith("containerd://")
-    assert "RUNNING" in stack.talosctl("-n", "10.0.0.11", "containers", "-k")
+    assert "RUNNING" in stack.talosctl("-n", "10.0.0.11", "containers", "--namespace", "cri")
 
 
 def test_the_first_update_reports_no_failing_controller(stack: Stack) -> None:
@@ -266,7 +266,7 @@ def _controllers_know(stack: Stack, service: str) -> bool:
 
 def _runs_newer_pod(stack: Stack) -> bool:
     address = stack.cloud.servers.get_by_name("real-worker-1").private_net[0].ip
-    containers = stack.talosctl("-n", address, "containers", "-k")
+    containers = stack.talosctl("-n", address, "containers", "--namespace", "cri")
     return bool(re.search("default/newer.*RUNNING", containers))
 
 

@@ -193,10 +193,10 @@ def test_reverting_a_setting_that_broke_a_node_repairs_the_node(stack: Stack) ->
     assert run.code != 0
     assert "live-cp-1 after 40 s" in run.text
     eventually("a crash loop", lambda: _scheduler_is_in_a_crash_loop(stack))
-    containers = stack.talosctl("-n", "10.0.0.11", "containers", "-k")
+    containers = stack.talosctl("-n", "10.0.0.11", "containers", "--namespace", "cri")
     container = re.search(r"(\S+:kube-scheduler:\w+) .* CONTAINER_EXITED", containers)
     assert container
-    log = stack.talosctl("-n", "10.0.0.11", "logs", "-k", container[1])
+    log = stack.talosctl("-n", "10.0.0.11", "logs", "--namespace", "cri", container[1])
     assert "unknown flag: --no-such-flag" in log
 
     stack.set("rollout.nodeTimeout", "120")

@@ -102,7 +102,9 @@ def test_the_error_for_an_uninitialized_node_points_to_the_controllers_log(
     cluster.add_node("new", "", UNINITIALISED_TAINT)
     cluster.controller_runs = False
 
-    with pytest.raises(OxideError, match=r"has the taint.*`talosctl -n NODE logs -k ID`"):
+    with pytest.raises(
+        OxideError, match=r"has the taint.*`talosctl -n NODE logs --namespace cri ID`"
+    ):
         ensure("new")
 
     assert cluster.writes == []

@@ -81,7 +81,7 @@ def test_a_crashing_pod_is_named_at_once_and_without_its_log(cluster, clock, mon
 def test_the_log_of_a_crashing_agent_can_be_read_without_kubectl(cluster):
     cluster.pod("b", CRASH)
 
-    assert "`talosctl -n NODE logs -k ID`" in error_of()
+    assert "`talosctl -n NODE logs --namespace cri ID`" in error_of()
 
 
 def test_a_retry_and_a_revert_wait_again_and_an_unchanged_stack_sends_no_request(cluster):
