@@ -4,6 +4,7 @@ import json
 from dataclasses import fields
 
 from oxide_components.common.facts.versions import gateway_api_of
+from oxide_components.config_commands import set_command
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_known
 from oxide_components.provider.addons.gateway_api import new_cluster_reason, unavailable_reason
@@ -49,6 +50,11 @@ def change_refusal(olds: IdentityProps, news: IdentityProps) -> str | None:
         if SETTING in member.metadata
         and (before := getattr(olds, member.name)) != (after := getattr(news, member.name))
     ]
+    if olds.cluster_name != news.cluster_name:
+        command = set_command("clusterName", olds.cluster_name)
+        changed.append(
+            f"To keep the cluster's name, as after `pulumi stack rename`, run {command}."
+        )
     if olds.routing_mode != news.routing_mode:
         changed.append(
             "The routing mode can also come from a Helm value: Cilium's `routingMode`, or the cloud "

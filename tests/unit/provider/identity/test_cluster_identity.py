@@ -113,6 +113,12 @@ def test_a_changed_identity_is_rejected_with_setting_values_and_fix(
     assert "second cluster" in failure.reason
 
 
+def test_a_renamed_stack_is_told_to_set_the_clusters_name() -> None:
+    (failure,) = provider.check(_recorded(), {**NEW_CLUSTER, "cluster_name": "renamed"}).failures
+
+    assert f"`pulumi config set clusterName {NEW_CLUSTER['cluster_name']}`" in failure.reason
+
+
 def test_a_rejection_names_the_key_with_the_projects_own_prefix() -> None:
     engine = Engine(ClusterIdentity, project="shop")
     engine.up(NEW_CLUSTER)
