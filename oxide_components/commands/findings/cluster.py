@@ -41,6 +41,7 @@ from .nodes import (
     provider_id_findings,
     secret_findings,
     silent_findings,
+    taint_findings,
 )
 from .support import csi_findings, support_findings
 from .volumes import volume_findings
@@ -97,6 +98,7 @@ def findings(
     ]
     all_findings += [
         *provider_id_findings(survey),
+        *taint_findings(survey),
         *mismatches,
         *postponed(volume_findings, _releases, _components, _certificates),
     ]

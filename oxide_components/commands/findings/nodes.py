@@ -35,6 +35,8 @@ from .hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of
 from .load_balancer import repair_step
 from .versions import kubernetes_fix, talos_fix
 
+_OUT_OF_SERVICE: Final = "node.kubernetes.io/out-of-service"
+
 
 def access_findings(survey: Survey) -> Iterator[Finding]:
     """Yield a finding if no running control plane responds, usually because of the firewall."""
@@ -195,6 +197,16 @@ def provider_id_findings(survey: Survey) -> Iterator[Finding]:
                 "so load balancers do not target it"
             )
             yield Finding(report.name, problem, stale_node_fix(report.name, report.address))
+
+
+def taint_findings(survey: Survey) -> Iterator[Finding]:
+    for report in survey.nodes:
+        node = report.observed.node
+        is_tainted = node and any(taint["key"] == _OUT_OF_SERVICE for taint in node.taints)
+        if is_tainted and report.is_ready and not report.is_stopped:
+            problem = "is Ready, but runs no ordinary pods: it is marked as out of service"
+            command = f"kubectl taint node {report.name} {_OUT_OF_SERVICE}-"
+            yield Finding(report.name, problem, f"unless you are about to stop it, run `{command}`")
 
 
 def silent_findings(survey: Survey) -> Iterator[Finding]:

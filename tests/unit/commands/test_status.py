@@ -720,3 +720,13 @@ def test_a_deleted_api_load_balancer_and_a_half_removed_pool_are_problems(demo) 
 
     assert findings.keys() == {"load balancer demo-api", "pool burst"}
     assert "exists at Hetzner -> run `pulumi up --refresh`" in findings["load balancer demo-api"]
+
+
+def test_a_healthy_node_that_is_still_out_of_service_is_a_problem(demo: SurveyedCluster) -> None:
+    taint = "node.kubernetes.io/out-of-service"
+    for name, key in (("demo-worker-1", taint), ("demo-worker-2", "dedicated")):
+        demo.node(name)["spec"] = {"taints": [{"key": key, "effect": "NoExecute"}]}
+
+    (finding,) = demo.findings().values()
+
+    assert f"`kubectl taint node demo-worker-1 {taint}-`" in finding
