@@ -35,8 +35,23 @@ def _lost_balancers(comparison: Comparison) -> Iterator[BoundLoadBalancer]:
     for balancer in without_service(comparison.hetzner.balancers, comparison.kubernetes.services):
         is_test = is_test_balancer(balancer, network.cluster_name, network.network_id)
         is_managed = is_test or str(balancer.id) in comparison.state.balancer_ids
-        if network.is_of_service(balancer, other_servers) and not is_managed:
+        is_own = network.is_of_service(balancer, other_servers)
+        if is_own and not (is_managed or _may_be_neighbours(comparison, balancer)):
             yield balancer
+
+
+def _may_be_neighbours(comparison: Comparison, balancer: BoundLoadBalancer) -> bool:
+    """Without a server as its target, only the state shows its owner in a shared network."""
+    if balancer.labels[SERVICE_LABEL] in comparison.state.services:
+        return False
+    if any(target.server for target in balancer.targets or ()):
+        return False
+    return any(
+        str(link.network.id) == comparison.network.network_id
+        for server in comparison.hetzner.servers.values()
+        if server.id not in comparison.node_names
+        for link in server.private_net
+    )
 
 
 def _ports(balancer: BoundLoadBalancer) -> set[int]:

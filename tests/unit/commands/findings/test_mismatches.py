@@ -304,6 +304,16 @@ def test_load_balancers_with_another_owner_are_silent(demo, shop):
     assert demo.findings() == {}
 
 
+def test_in_a_shared_network_a_load_balancer_without_targets_may_be_a_neighbours(demo, shop):
+    shop.foreign_server().attach_to_network(shop.network).wait_until_finished()
+    shop.balancer("neighbour")
+    own = shop.balancer("own", targets=[LoadBalancerTarget("server", shop.server(FIRST))])
+    declared = shop.balancer("declared")
+    demo.record("kubernetes:core/v1:Service", "site", metadata={"uid": "declared", "name": "site"})
+
+    assert demo.findings().keys() == {f"load balancer {own.id}", f"load balancer {declared.id}"}
+
+
 @pytest.mark.parametrize("holder", ["front", "second"])
 @pytest.mark.parametrize("is_named", [True, False])
 def test_a_shared_load_balancer_goes_back_to_its_first_service(demo, shop, holder, is_named):
