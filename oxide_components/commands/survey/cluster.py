@@ -23,6 +23,7 @@ from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.controllers import LogFormatError
 from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, RecordedNode
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.identity.admin_address import stranger_address
@@ -339,6 +340,8 @@ class Survey:
             if objects is not None:
                 report.observed = report.observed.with_node(objects.get(name))
         self.nodes = list(reports.values())
+        # The name of an autoscaled node begins with a part of the autoscaler's Secret.
+        allow(reports)
 
     def _look_up_address(self) -> None:
         def look_up() -> None:

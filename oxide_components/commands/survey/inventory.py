@@ -17,6 +17,7 @@ from oxide_components.clients.kubernetes.objects import (
     ephemeral_claims_of,
     qualified_name,
 )
+from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
@@ -57,6 +58,7 @@ class HetznerInventory:
             self.servers.values(), owner, cluster.server_ids
         )
         """The cluster's servers by node name."""
+        allow(self.nodes)
 
     def reload(self, volume_id: str) -> None:
         """Fetch one volume again, and its server unless that is known to run."""
@@ -101,7 +103,9 @@ class KubernetesInventory:
 
     @cached_property
     def nodes(self) -> dict[str, KubeNode]:
-        return {node.name: node for node in self._api.list_nodes()}
+        nodes = {node.name: node for node in self._api.list_nodes()}
+        allow(nodes)
+        return nodes
 
     @cached_property
     def has_current_lease(self) -> dict[str, bool]:

@@ -1,5 +1,6 @@
 """A worker that has not booted since the restore is rebooted, and keeps its volumes until then."""
 
+import json
 import re
 import threading
 from copy import deepcopy
@@ -17,6 +18,7 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
+from oxide_components.commands.state.deployment import SECRET_SIGNATURE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from oxide_components.engine.run import Run
@@ -581,3 +583,17 @@ def test_one_control_plane_that_answers_is_enough(demo, reconnect):
 
     assert reconnect("--after-restore", "--yes").code == 0
     assert demo.reboots == [FIRST, SECOND]
+
+
+@pytest.mark.usefixtures("restored")
+def test_an_autoscaled_node_is_named_although_a_secret_has_its_group(demo, shop, reconnect):
+    group = "demo-batch-cx33-nbg1"
+    secret = {**SECRET_SIGNATURE, "plaintext": json.dumps({"group": group})}
+    demo.record("kubernetes:core/v1:Secret", "autoscaler", stringData=secret)
+    shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
+    labels = {"cluster": "demo", naming.NODE_GROUP_LABEL: group}
+    _add_joined_worker(demo, shop, f"{group}-5f3a", **labels)
+
+    result = reconnect("--after-restore", "--yes")
+
+    assert f"rebooting {group}-5f3a" in result.output + result.errors
