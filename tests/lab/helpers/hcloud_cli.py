@@ -1,4 +1,4 @@
-"""A substitute for the `hcloud` commands of a restore, on machines that lack that CLI."""
+"""A substitute for the `hcloud` commands that Oxide advises, on machines that lack that CLI."""
 
 import os
 import sys
@@ -17,6 +17,10 @@ def main(arguments):
             volume = cloud.volumes.get_by_id(int(volume_id))
             key, value = label.split("=")
             volume.update(labels={**volume.labels, key: value})
+        case ["load-balancer", "add-label", "--overwrite", balancer_id, label]:
+            balancer = cloud.load_balancers.get_by_id(int(balancer_id))
+            key, value = label.split("=")
+            balancer.update(labels={**balancer.labels, key: value})
         case ["load-balancer", "delete", balancer_id]:
             cloud.load_balancers.get_by_id(int(balancer_id)).delete()
         case ["server", "reset", server_id]:
