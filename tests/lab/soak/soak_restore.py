@@ -480,12 +480,12 @@ def _assert_nothing_to_reconnect(reader):
     eventually("diagnose is silent", lambda: reader.findings() == [])
 
 
-def test_a_restore_of_the_last_release_is_finished_once_and_for_all(new_stack):
+def test_a_restore_that_rebooted_no_worker_is_finished_once_and_for_all(new_stack):
     stack = new_stack("inherited-drill", controlPlanes=3, workers=3, talosVersion=OLD_TALOS)
     stack.set("rollout.nodeTimeout", 60)
     first, second, third = (f"{stack.name}-worker-{number}" for number in (1, 2, 3))
     reader = Reader(stack)
-    use_release(stack.project)
+    use_release(stack.project, "0.13.0")
     stack.up()
     assert len(stack.ready_nodes()) == 6
     take_snapshot(stack)
