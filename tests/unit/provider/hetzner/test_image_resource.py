@@ -19,7 +19,7 @@ import pytest
 from hcloud import APIException, Client
 from hcloud.images import Image, ImagesClient
 from hcloud.server_types import ServerType
-from requests import Response
+from requests import PreparedRequest, Response
 from requests.adapters import HTTPAdapter
 
 from lab.hetzner.settings import Settings
@@ -197,9 +197,10 @@ def test_the_builder_tries_other_network_zones_last(
 def _answer_with_long_action(monkeypatch: pytest.MonkeyPatch, clock: list[float]) -> None:
     """Let every request return an action that takes 14 minutes."""
 
-    def send(*_: object, **__: object) -> Response:
+    def send(_adapter: HTTPAdapter, request: PreparedRequest, **_: object) -> Response:
         action = {"id": 1, "status": "running" if clock[0] < 840 else "success", "progress": 0}
         response = Response()
+        response.request = request
         response.status_code = 200
         response.raw = io.BytesIO(json.dumps({"action": action}).encode())
         return response
