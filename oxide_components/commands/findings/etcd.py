@@ -60,7 +60,7 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
             "corrupt (docs/restore.md#which-case-is-mine)",
         ).as_consequence(when=survey.is_control_plane_changing)
         return
-    learners = [node.name for node in failed if node.member and node.member.is_learner]
+    learners = [node.name for node in failed if node.is_learner]
     for node in failed:
         if node.member and "etcd" not in node.given_up:
             step = _member_fix(node, learners)

@@ -145,7 +145,9 @@ class Survey:
             declared = {node.name for node in self.cluster.nodes}
             names.update(self.cluster.server_ids.keys() - declared)
             names.update(self.cluster.leaving_nodes)
-        return {node.name for node in self.nodes if node.name in names and not node.given_up}
+        # Resuming the update cures neither a service that Talos has given up, nor a stuck learner.
+        stuck = {node.name for node in self.nodes if node.given_up or node.is_learner}
+        return {node.name for node in self.nodes if node.name in names} - stuck
 
     @property
     def is_control_plane_changing(self) -> bool:

@@ -73,6 +73,10 @@ class NodeReport:
         return self.observed.is_ready
 
     @property
+    def is_learner(self) -> bool:
+        return bool(self.member and self.member.is_learner)
+
+    @property
     def is_stopped(self) -> bool:
         return self.observed.power in (Power.OFF, Power.GONE)
 

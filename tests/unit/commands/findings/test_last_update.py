@@ -46,6 +46,13 @@ def test_ctrl_c_during_a_reboot_is_reported_as_an_interrupted_update(upgrading):
     assert f"{CP_3}, demo-worker-1..2: has Talos {TALOS} instead of {NEW_TALOS}" in finding
 
 
+def test_a_learner_gets_its_own_fix_after_an_interrupted_update(upgrading):
+    stop_at(upgrading, CP_2)
+    upgrading.machine(CP_2).update(refuses=False, status={"LEARNER": "true"})
+
+    assert f"oxide replace {CP_2}`" in upgrading.findings()[CP_2]
+
+
 def test_ctrl_c_between_two_nodes_is_reported_as_an_unfinished_update(upgrading):
     assert "did not finish. Nodes up to date: 1 of 5" in only_finding(upgrading)
 
