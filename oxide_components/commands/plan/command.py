@@ -6,7 +6,7 @@ from functools import cache
 from itertools import groupby
 from typing import Any, Final
 
-from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import print_json, print_unfiltered, publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
@@ -33,6 +33,7 @@ from oxide_components.provider.nodes.resources.node_props import NodeProps
 from oxide_components.provider.nodes.resources.roster import Roster
 from oxide_components.settings.cost import Span
 
+from .claims import claim_losses
 from .drains import drain_obstacles
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
@@ -80,6 +81,8 @@ class Plan:
     """The errors that would stop the update. If there are any, the other fields are empty."""
     has_changes: bool = False
     nodes: Sequence[NodeStep] = ()
+    claims: Sequence[str] = ()
+    """One line for each PVC that is deleted or replaced, with the fate of its volume."""
     minutes: int = 0
     """Estimated duration of the node changes, in minutes."""
     obstacles: Sequence[str] = ()
@@ -128,7 +131,7 @@ def plan_of(preview: Preview) -> Plan:
         has_changes=bool(changed),
         nodes=[replace(step, change=publishable(step.change)) for step in steps],
         minutes=round(minutes),
-        others=other_changes(changed),
+        others=other_changes(changed, {step.node for step in steps}),
         monthly_price=[now, lowest] if nodes else [],
         highest_monthly_price=highest,
         currency=", ".join(dict.fromkeys(cost["currency"] for cost in costs if cost)),
@@ -280,6 +283,7 @@ def _items(plan: Plan) -> list[str]:
         Styled(spelled(f"Not checked for drift (see `oxide diagnose`): {gap}"), Tone.WARNING)
         for gap in plan.unknown
     ]
+    items += (Styled(claim, Tone.HARM) for claim in plan.claims)
     if plan.nodes:
         duration = f"Takes about {max(plan.minutes, 1)} min"
         if any(step.effect.takes_out or step.effect == Effect.UNCERTAIN for step in plan.nodes):
@@ -316,9 +320,13 @@ def plan(
     The code is 1 if the update would be rejected, or if `refresh` is set and a part of the cluster
     could not be checked. It is 2 if there are changes and `detailed` is set. Otherwise it is 0.
     """
-    next_plan = _refreshed(pulumi) if refresh else plan_of(next_run(pulumi))
-    if next_plan.has_changes or not (next_plan.refused or next_plan.unknown):
-        next_plan = replace(next_plan, obstacles=[*_obstacles(pulumi, next_plan.nodes)])
+    unknown, can_preview = _drift_gaps(pulumi) if refresh else ([], True)
+    next_plan = Plan(refused=(), unknown=unknown)
+    if can_preview:
+        preview = next_run(pulumi, refresh=refresh)
+        next_plan = replace(plan_of(preview), unknown=unknown)
+        if next_plan.has_changes or not (next_plan.refused or next_plan.unknown):
+            next_plan = _with_observations(next_plan, preview, pulumi)
     if as_json:
         print_json(_as_data(next_plan))
     elif markdown:
@@ -330,10 +338,9 @@ def plan(
     return CHANGED if detailed and next_plan.has_changes else UNCHANGED
 
 
-def _refreshed(pulumi: PulumiCli) -> Plan:
+def _drift_gaps(pulumi: PulumiCli) -> tuple[list[str], bool]:
     """
-    Return the plan for `pulumi up --refresh`. Its field `unknown` lists the parts of the cluster
-    that could not be checked for drift.
+    Return the parts of the clusters that cannot be checked for drift, and whether to refresh.
 
     A refresh silently treats an unreachable node as unchanged, so the cluster is also queried
     directly to find out what is unreachable.
@@ -352,21 +359,27 @@ def _refreshed(pulumi: PulumiCli) -> Plan:
         ]
         # Skip the refresh if the API is down: the Kubernetes provider would fail after a long wait.
         can_refresh &= not all(survey.api_errors.values())
-    next_plan = plan_of(next_run(pulumi, refresh=True)) if can_refresh else Plan(refused=())
-    return replace(next_plan, unknown=unknown)
+    return unknown, can_refresh
 
 
-def _obstacles(pulumi: PulumiCli, steps: Sequence[NodeStep]) -> Iterator[str]:
-    """
-    Yield a message for each problem that a Pulumi preview does not detect: another update in
-    progress, PDBs that block a drain, and pods that cannot move to another node.
-    """
+def _with_observations(next_plan: Plan, preview: Preview, pulumi: PulumiCli) -> Plan:
+    """Add what only the state and the running clusters show."""
     state = initial_state(pulumi)
+    apis = dict(apis_of(state, QUICK_API_TIMEOUT))
+    obstacles = [*_other_runs(state, pulumi), *_drain_problems(apis, next_plan.nodes)]
+    return replace(next_plan, obstacles=obstacles, claims=claim_losses(preview, apis.values()))
+
+
+def _other_runs(state: Mapping[str, Any], pulumi: PulumiCli) -> Iterator[str]:
     begun = state.get("deployment", {}).get("pending_operations") or ()
     if names := [operation["resource"]["urn"].rpartition("::")[2] for operation in begun]:
         fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
-    for name, api in apis_of(state, QUICK_API_TIMEOUT):
+
+
+def _drain_problems(apis: Mapping[str, KubernetesApi], steps: Sequence[NodeStep]) -> Iterator[str]:
+    """Yield a message for PDBs that block a drain, and for pods that cannot move."""
+    for name, api in apis.items():
         # Cache list requests, which are the same for every node.
         api.items = cache(api.items)  # type: ignore[method-assign]
         try:

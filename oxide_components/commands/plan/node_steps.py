@@ -15,7 +15,6 @@ from oxide_components.provider.autoscaling.autoscaled_pool import (
 )
 from oxide_components.provider.nodes.inputs import NodeInputs
 from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect
-from oxide_components.provider.nodes.removal import leaving_order
 from oxide_components.provider.nodes.resources.kubernetes_version import (
     KubernetesVersion,
     KubernetesVersionProps,
@@ -23,8 +22,7 @@ from oxide_components.provider.nodes.resources.kubernetes_version import (
 from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.nodes.resources.node_props import NodeProps
 from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
-from oxide_components.provider.nodes.resources.roster import Roster, nodes_to_remove
-from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.nodes.resources.roster import Roster
 
 from .preview import Preview, Step
 
@@ -78,15 +76,10 @@ class NodeStep:
 
 def node_steps(preview: Preview) -> list[NodeStep]:
     """Return all planned node changes in execution order."""
-    steps_by_urn = {
-        urn: changes
-        for urn, step in preview.steps.items()
-        if step.kind in READERS and (changes := list(READERS[step.kind](preview, urn, step)))
-    }
+    steps_by_urn = _steps_by_urn(preview)
     waiting = {urn for urn, (first, *_) in steps_by_urn.items() if first.effect == Effect.WAITING}
-    autoscaled = {
-        urn for urn in steps_by_urn if preview.steps[urn].kind == AutoscaledPool.type_token
-    }
+    kinds = {urn: step.kind for urn, step in preview.steps.items()}
+    autoscaled = {urn for urn in steps_by_urn if kinds.get(urn) == AutoscaledPool.type_token}
 
     @cache
     def before(urn: str) -> frozenset[str]:
@@ -95,13 +88,15 @@ def node_steps(preview: Preview) -> list[NodeStep]:
         `urn` can start.
         """
         near = preview.steps[urn].dependencies if urn in preview.steps else ()
-        if urn in autoscaled:
+        if urn == _END:
+            near = [*steps_by_urn.keys() - {_END}]
+        elif urn in autoscaled:
             # An autoscaled pool is updated after all non-autoscaled nodes of its cluster, although
             # it has no Pulumi dependency on them.
             cluster = steps_by_urn[urn][0].cluster
             near = [
                 other
-                for other in steps_by_urn.keys() - autoscaled
+                for other in steps_by_urn.keys() - autoscaled - {_END}
                 if steps_by_urn[other][0].cluster == cluster
             ]
         return frozenset(near).intersection(steps_by_urn.keys() - waiting).union(*map(before, near))
@@ -121,13 +116,24 @@ def node_steps(preview: Preview) -> list[NodeStep]:
         direct = begun.difference(*map(before, begun))
         after = [steps_by_urn[earlier][-1].node for earlier in steps_by_urn if earlier in direct]
         ends[urn] = max((ends[earlier] for earlier in begun), default=0)
-        is_upgrade = preview.steps[urn].kind == KubernetesVersion.type_token
+        is_upgrade = kinds.get(urn) == KubernetesVersion.type_token
         for change in changes:
             ends[urn] += _KUBERNETES_MINUTES if is_upgrade else _MINUTES[change.effect]
             votes = _votes(change, members[change.cluster])
             steps.append(replace(change, after=after, etcd=votes, ends=ends[urn]))
             after = [change.node]
     return steps
+
+
+def _steps_by_urn(preview: Preview) -> dict[str, list[NodeStep]]:
+    steps_by_urn = {
+        urn: changes
+        for urn, step in preview.steps.items()
+        if step.kind in READERS and (changes := list(READERS[step.kind](preview, urn, step)))
+    }
+    if deletions := list(_last_deletions(preview, steps_by_urn)):
+        steps_by_urn[_END] = deletions
+    return steps_by_urn
 
 
 def _votes(step: NodeStep, members: set[str]) -> Quorum | None:
@@ -147,32 +153,43 @@ def _votes(step: NodeStep, members: set[str]) -> Quorum | None:
     return Quorum(members=count, voting=voting)
 
 
-def _leaving(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
-    """
-    Yield a `NodeStep` for each node that the update removes from the cluster.
+def _removed(preview: Preview, urn: str, _step: Step) -> Iterator[NodeStep]:
+    """Yield the nodes that a `Roster` removes at the start of the update."""
+    return _leaving(preview, urn, "removed")
 
-    `step` belongs to one of two resources. `Roster` removes nodes at the start of the update.
-    `ReplacedWorkers` removes replaced workers later, once their replacements are Ready.
-    """
-    is_late = step.kind == ReplacedWorkers.type_token
-    candidates = step.dependencies if is_late else (urn,)
-    for other in candidates:
-        roster = preview.steps.get(other)
-        if roster and roster.kind == Roster.type_token:
-            olds, news = roster.both(RosterProps)
-            if olds and news and is_known(news.nodes):
-                for node in leaving_order(nodes_to_remove(olds, news)[is_late]):
-                    yield NodeStep(news.cluster_name, node.name, node.role, _GONE, Effect.DELETED)
+
+def _superseded(preview: Preview, _urn: str, step: Step) -> Iterator[NodeStep]:
+    """Yield the workers that `ReplacedWorkers` removes once their replacements are Ready."""
+    for urn in step.dependencies:
+        yield from _leaving(preview, urn, "superseded")
+
+
+def _leaving(preview: Preview, urn: str, group: str) -> Iterator[NodeStep]:
+    """Yield a group of the nodes that a `Roster` has logged. Other resources log no such group."""
+    for name, role in preview.facts.get(urn, {}).get(group, {}).items():
+        cluster = preview.steps[urn].wanted["cluster_name"]
+        yield NodeStep(cluster, name, role, _GONE, Effect.DELETED)
+
+
+def _last_deletions(
+    preview: Preview, steps_by_urn: Mapping[str, Sequence[NodeStep]]
+) -> Iterator[NodeStep]:
+    """Yield the nodes that go at the end of the update, with a deleted pool or cluster."""
+    for urn in preview.facts:
+        yield from _leaving(preview, urn, "autoscaled")
+    nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
+    staying = {news.node_name for _, news in nodes if news}
+    announced = {change.node for changes in steps_by_urn.values() for change in changes}
+    for olds, news in nodes:
+        if olds and not (news or olds.node_name in staying or olds.node_name in announced):
+            yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
 
 
 def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(NodeProps)
     if news is None:
-        # Removed nodes are normally reported for the `Roster` resource, which removes them. Report
-        # the node here only if the program no longer declares any `Roster`.
-        if olds and not any(roster.wanted for roster in preview.of(Roster.type_token)):
-            yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
-    elif olds and olds.server_id == news.server_id:
+        return
+    if olds and olds.server_id == news.server_id:
         yield from _announced(preview, urn, news)
     elif is_known(news.server_id) and preview.steps[news.server_urn].recorded:
         # Only the `Node` resource is new, for example because a failed run created the server.
@@ -222,9 +239,9 @@ def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 
 READERS: Final[Mapping[str, Callable[[Preview, str, Step], Iterator[NodeStep]]]] = {
-    Roster.type_token: _leaving,
+    Roster.type_token: _removed,
     Node.type_token: _node,
-    ReplacedWorkers.type_token: _leaving,
+    ReplacedWorkers.type_token: _superseded,
     KubernetesVersion.type_token: _kubernetes,
     AutoscaledPool.type_token: _autoscaled,
 }
@@ -234,3 +251,5 @@ to `NodeStep` objects.
 """
 
 _GONE: Final = "removed from the cluster"
+_END: Final = "end of the update"
+"""Stands for the URN of the deletions, which Pulumi starts after all other steps."""

@@ -4,7 +4,7 @@ and Helm releases.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -13,6 +13,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.provider.addons.gateway_api import GatewayApi
 from oxide_components.provider.addons.random_secrets import IpsecKey, Passphrase
 from oxide_components.provider.addons.release_drift import ReleaseDrift
+from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from oxide_components.provider.hetzner.ssh_key import SshKey
@@ -38,8 +39,6 @@ The display name of each resource type in `oxide plan`. Oxide's other resource t
 validate changes, so the plan does not list them.
 """
 
-_REPLACEMENTS: Final = ("create-replacement", "delete-replaced")
-
 
 @dataclass(frozen=True)
 class OtherChange:
@@ -47,13 +46,19 @@ class OtherChange:
     is_creation: bool = False
 
 
-def other_changes(changed: Mapping[str, Step]) -> list[OtherChange]:
+def other_changes(changed: Mapping[str, Step], nodes: Collection[str]) -> list[OtherChange]:
     """
     Return a phrase such as "update firewall prod-worker" for each preview step in `changed`, which
-    is keyed by URN. Oxide's internal resources are left out. So are servers that are created or
-    deleted, because the plan's table of nodes shows these.
+    is keyed by URN. Oxide's internal resources are left out. So are the new and deleted servers of
+    `nodes`, which the plan's table shows.
     """
-    return list(dict.fromkeys(_changes(changed)))
+    others = {urn: step for urn, step in changed.items() if not _is_in_table(step, nodes)}
+    return list(dict.fromkeys(_changes(others)))
+
+
+def _is_in_table(step: Step, nodes: Collection[str]) -> bool:
+    name = (step.wanted or step.recorded).get("name")
+    return step.kind == SERVER and step.op != "update" and name in nodes
 
 
 def with_creations_counted(changes: Sequence[OtherChange]) -> list[str]:
@@ -75,8 +80,10 @@ def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
             yield OtherChange(
                 "update the credentials (CA rotation or renewal of client certificates)"
             )
-        elif (noun := _noun(step.kind)) and (step.kind != SERVER or step.op == "update"):
-            verb = "replace" if step.op in _REPLACEMENTS else step.op
+        elif (step.kind, step.op) == (AutoscaledPool.type_token, "delete"):
+            yield OtherChange(f"delete autoscaled pool {step.recorded['pool']} with its nodes")
+        elif noun := _noun(step.kind):
+            verb = "replace" if step.is_replacement else step.op
             text = f"{verb} {noun} {_name(urn, step)}".rstrip()
             yield OtherChange(text, is_creation=step.op == "create")
 

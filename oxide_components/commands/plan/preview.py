@@ -33,6 +33,17 @@ class Step:
     """The resource's inputs and outputs in the state. Empty for a new resource."""
     wanted: Mapping[str, Any]
     """Inputs from the program. Empty for a resource that is being deleted."""
+    is_retained: bool = False
+    """Whether `retainOnDelete` or `deletedWith` keeps Pulumi from asking for its deletion."""
+
+    @property
+    def is_replacement(self) -> bool:
+        return self.op in ("replace", "create-replacement", "delete-replaced")
+
+    @property
+    def deletes_object(self) -> bool:
+        """Whether the existing object is deleted, and not only removed from the state."""
+        return (self.op == "delete" or self.is_replacement) and not self.is_retained
 
     def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
         """
@@ -95,6 +106,7 @@ def read(text: str) -> Preview:
     messages = []
     warnings = set()
     facts = {}
+    deleted = {entry["urn"] for entry in digest.get("steps") or () if entry["op"] == "delete"}
     # A replaced resource has a delete step and a create step with the same URN. Process deletions
     # first, so that the create step is the one that stays in `steps`.
     for entry in sorted(digest.get("steps") or (), key=lambda entry: "newState" in entry):
@@ -105,7 +117,8 @@ def read(text: str) -> Preview:
             needs = state.get("dependencies", ())
             wanted = new.get("inputs", {})
             recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
-            step = Step(entry["op"], state["type"], needs, recorded, wanted)
+            is_retained = bool(old.get("retainOnDelete")) or old.get("deletedWith") in deleted
+            step = Step(entry["op"], state["type"], needs, recorded, wanted, is_retained)
             steps[entry["urn"]] = replace(step, op="same") if _moves_current(step) else step
     for entry in digest.get("diagnostics") or ():
         urn = entry.get("urn", "")

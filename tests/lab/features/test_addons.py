@@ -31,6 +31,7 @@ from tests.lab.helpers.addons import (
 )
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.plan_comparison import plan_of
 from tests.lab.helpers.sites import (
     QUICK_CHECKS,
     WARNING,
@@ -41,6 +42,19 @@ from tests.lab.helpers.sites import (
 from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.support import ROOT, recipes
 from tests.support.soak import only_in_soak
+
+OWN_CLAIM = """
+import pulumi_kubernetes as kubernetes
+kubernetes.core.v1.PersistentVolumeClaim(
+    "own",
+    metadata={{"name": "own", "annotations": {{"pulumi.com/skipAwait": "true"}}}},
+    spec={{"access_modes": ["{mode}"], "resources": {{"requests": {{"storage": "10Gi"}}}}}},
+    opts=cluster.kubernetes_options,
+)
+"""
+OWN_NAMESPACE = """
+kubernetes.core.v1.Namespace("doomed", metadata={"name": "doomed"}, opts=cluster.kubernetes_options)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -194,6 +208,41 @@ def test_the_printed_commands_bring_a_released_volume_back_or_delete_it(stack: S
     eventually("the PVs are gone", lambda: not objects(stack, "persistentvolumes"))
     assert stack.cloud.volumes.get_all() == []
     assert "volume " not in diagnosis() + stack.oxide("status", "--timeout=20").stdout
+
+
+def test_the_plan_says_what_becomes_of_the_volumes_of_deleted_pvcs(stack: Stack) -> None:
+    def set_policy(pv: str, policy: str) -> None:
+        patch = {"spec": {"persistentVolumeReclaimPolicy": policy}}
+        stack.kubectl("patch", "pv", pv, "-p", json.dumps(patch))
+
+    def deploy(name: str) -> str:
+        for manifest in database(name):
+            stack.apply({**manifest, "metadata": {**manifest["metadata"], "namespace": "doomed"}})
+        stack.kubectl("-n=doomed", "rollout", "status", f"deployment/{name}", "--timeout=180s")
+        return stack.kubectl("-n=doomed", "get", "pvc", name, "-o=jsonpath={.spec.volumeName}")
+
+    program = stack.project / "__main__.py"
+    original = program.read_text()
+    program.write_text(original + OWN_CLAIM.format(mode="ReadWriteOnce") + OWN_NAMESPACE)
+    stack.up()
+    kept, lost = deploy("kept"), deploy("lost")
+    set_policy(lost, "Delete")
+    program.write_text(original + OWN_CLAIM.format(mode="ReadWriteOncePod"))
+    claims = plan_of(stack)["claims"]
+    program.write_text(original)
+    stack.up()
+    eventually("one volume is left", lambda: len(stack.cloud.volumes.get_all()) == 1)
+    (volume,) = stack.cloud.volumes.get_all()
+    set_policy(kept, "Delete")
+    eventually("the PVs are gone", lambda: not objects(stack, "persistentvolumes"))
+
+    cause = "is deleted, because Namespace doomed is deleted. Its volume"
+    assert [line.partition(" (docs/")[0] for line in claims] == [
+        "PVC default/own is replaced. It has no volume",
+        f"PVC doomed/kept {cause} (PV {kept}) keeps its data, but a new PVC does not get it by itself",
+        f"PVC doomed/lost {cause} (PV {lost}) is deleted with all its data",
+    ]
+    assert volume.labels["pv-name"] == kept
 
 
 def test_a_talos_upgrade_and_oxide_replace_fail_no_request(stack: Stack) -> None:

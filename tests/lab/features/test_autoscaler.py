@@ -18,6 +18,7 @@ from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.autoscaler_stand_in import autoscaler
 from tests.lab.helpers.availability import monitor_availability
 from tests.lab.helpers.node_lab import STEP_TIMEOUT, eventually
+from tests.lab.helpers.plan_comparison import DELETED, plan_of
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import running_versions
 from tests.support.soak import only_in_soak
@@ -255,10 +256,13 @@ def test_removing_a_pool_deletes_its_nodes(stack: Stack) -> None:
     stack.unset("workerPools")
     refused = stack.run("preview")
     stack.kubectl("delete", "deployment", "web")
+    nodes = set(_autoscaled_servers(stack))
+    plan = plan_of(stack)
     stack.up()
 
     assert "No node could run pod default/web" in refused.text
-
+    assert {step["node"] for step in plan["nodes"] if step["effect"] == DELETED} == nodes != set()
+    assert "delete autoscaled pool burst with its nodes" in plan["others"]
     assert _autoscaled_servers(stack) == []
     # The cloud controller removes Nodes whose servers are gone.
     eventually("no Node is left", lambda: list(stack.nodes()) == ["scaled-cp-1"])

@@ -62,8 +62,8 @@ def run_plan(monkeypatch, capsys):
     def run(preview, *options):
         monkeypatch.setattr("shutil.which", lambda name: name)
         monkeypatch.setattr(PulumiCli, "read", lambda *_: "{}")
-        monkeypatch.setattr(command, "next_run", lambda _: read(json.dumps(preview)))
-        monkeypatch.setattr(command, "_obstacles", lambda *_: ["A drain will wait"])
+        monkeypatch.setattr(command, "next_run", lambda *_, **__: read(json.dumps(preview)))
+        monkeypatch.setattr(command, "_drain_problems", lambda *_: ["A drain will wait"])
         main(["plan", *options])
         return capsys.readouterr().out
 

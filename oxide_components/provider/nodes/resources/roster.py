@@ -20,9 +20,9 @@ from typing import Any
 import pulumi
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, with_retry_advice
-from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
+from oxide_components.common.facts.naming import LABEL_POOL, ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
-from oxide_components.common.process.progress import log_info
+from oxide_components.common.process.progress import log_facts, log_info
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
@@ -99,12 +99,13 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
         if news.run.is_update:
-            superseded = _names(olds.with_server(olds.superseded or ()))
-            deletion_blocks.block_deletion(news.run, (olds.names | superseded) - news.names)
+            waiting = olds.with_server(olds.superseded or ())
+            deletion_blocks.block_deletion(news.run, (olds.names | _names(waiting)) - news.names)
             handovers.record_removed((olds.names | _names(olds.superseded)) - news.names)
             if refusal := omitted_pools_refusal(olds, news):
                 raise OxideError(refusal)
             handovers.record_empty_pools(news.empty_pools or ())
+            _tell_plan(replace(olds, superseded=waiting), news)
         closes_access = announce_closing(olds)
         if not (closes_access or _needs_update(olds, news)):
             return False
@@ -285,6 +286,30 @@ def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
     return [node for node in olds.planned if node.name in wanted]
 
 
+def _tell_plan(olds: RosterProps, news: RosterProps) -> None:
+    """Send `oxide plan` the name and role of each node that leaves, in the order of removal."""
+    removed, superseded = nodes_to_remove(olds, news)
+    log_facts(
+        news.urn,
+        removed={node.name: node.role for node in leaving_order(removed)},
+        superseded={node.name: node.role for node in leaving_order(superseded)},
+        autoscaled=dict.fromkeys(_nodes_of_ended_pools(olds, news), ROLE_WORKER),
+    )
+
+
+def _ended_pools(olds: RosterProps, news: RosterProps) -> set[str]:
+    return set(olds.autoscaled_pools) - set(news.autoscaled_pools)
+
+
+def _nodes_of_ended_pools(olds: RosterProps, news: RosterProps) -> list[str]:
+    """Return the nodes of the autoscaled pools that this run removes, if Hetzner lists them."""
+    pools = _ended_pools(olds, news)
+    if not (pools and Servers(olds).are_known()):
+        return []
+    servers = Servers(olds).by_node().items()
+    return [name for name, server in servers if server.labels.get(LABEL_POOL) in pools]
+
+
 def _announce(olds: RosterProps, news: RosterProps) -> None:
     removed, superseded = nodes_to_remove(olds, news)
     for node in leaving_order(removed):
@@ -304,7 +329,9 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
         text = f"{node.name} will be removed once the new workers are Ready: drained, {_LAST_STEPS}"
         log_info(news.urn, text)
     leaving = _names([*removed, *superseded])
-    ended_pools = set(olds.autoscaled_pools) - set(news.autoscaled_pools)
+    for name in _nodes_of_ended_pools(olds, news):
+        log_info(news.urn, f"{name} will be removed with its pool: drained and deleted")
+    ended_pools = _ended_pools(olds, news)
     if leaving or ended_pools:
         preview_removals(
             olds,

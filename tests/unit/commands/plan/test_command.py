@@ -1,5 +1,6 @@
 """How `oxide plan` interprets and reports previews from real runs."""
 
+import copy
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -249,6 +250,48 @@ def test_other_changes_are_listed_by_their_physical_names() -> None:
     # For example, a new label or firewall. The node itself does not change.
     server = step("hcloud:index/server:Server", "cluster-cp-1", name="prod-cp-1")
     assert text(server).endswith("- Other changes: update server prod-cp-1")
+
+
+def _as_deleted(step: dict) -> None:
+    state = step.pop("newState")
+    step["op"] = "delete"
+    step["oldState"] |= {key: state[key] for key in ("type", "custom", "dependencies")}
+
+
+def test_nodes_whose_pool_or_cluster_is_deleted_go_after_all_other_steps() -> None:
+    preview = json.loads((FOLDER / "talos.json").read_text())
+    preview["steps"].sort(key=lambda step: step["urn"].endswith("worker-1"))
+    for step in preview["steps"]:
+        if "-worker-" in step["urn"]:
+            _as_deleted(step)
+
+    plan = plan_of(read(json.dumps(preview)))
+
+    assert [(step.node, step.effect, *step.after) for step in plan.nodes[3:]] == [
+        ("lab-worker-2", Effect.DELETED, "lab-cp-3"),
+        ("lab-worker-1", Effect.DELETED, "lab-worker-2"),
+    ]
+    assert not any("server" in change.text for change in plan.others)
+
+
+def test_a_node_that_only_gets_another_urn_is_not_announced_as_deleted() -> None:
+    preview = json.loads((FOLDER / "scale.json").read_text())
+    (node,) = (step for step in preview["steps"] if step["urn"].endswith(":Node::cluster-worker-2"))
+    old = {**copy.deepcopy(node), "urn": f"{node['urn']}-old"}
+    _as_deleted(old)
+    preview["steps"].append(old)
+
+    assert [step.node for step in plan_of(read(json.dumps(preview))).nodes] == ["lab-worker-3"]
+
+
+def test_the_deletion_of_a_programs_own_server_is_listed() -> None:
+    kind = "hcloud:index/server:Server"
+    state = {"type": kind, "custom": True, "outputs": {"name": "database"}}
+    step = {"op": "delete", "urn": f"urn:pulumi:s::p::{kind}::db", "oldState": state}
+
+    plan = plan_of(read(json.dumps({"steps": [step]})))
+
+    assert [change.text for change in plan.others] == ["delete server database"]
 
 
 def test_a_node_whose_server_exists_gets_no_new_server() -> None:

@@ -1,0 +1,145 @@
+"""Predicts for `oxide plan` which PVCs an update deletes, and what becomes of their volumes."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.commands.output.streams import publishable
+from oxide_components.common.formats.paths import list_at, value_at
+from oxide_components.errors import OxideError
+
+from .preview import Preview, Step
+
+_Manifest = Mapping[str, Any]
+
+_CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
+_NAMESPACE: Final = "kubernetes:core/v1:Namespace"
+_STATEFUL_SET: Final = "kubernetes:apps/v1:StatefulSet"
+_RELEASE: Final = "kubernetes:helm.sh/v3:Release"
+
+_RETAINED: Final = "docs/storage.md#when-a-pvc-is-deleted"
+_NOT_RETAINED: Final = "docs/storage.md#keeping-a-volume-when-its-pvc-is-deleted"
+
+
+@dataclass(frozen=True)
+class _Storage:
+    """The objects of a running cluster."""
+
+    claims: Sequence[_Manifest]
+    volumes: Mapping[str, _Manifest]
+    namespace_uids: Mapping[str, str]
+    stateful_sets: Mapping[str, _Manifest]
+    """By UID."""
+
+    @property
+    def uids(self) -> set[str]:
+        return {*map(_uid, self.claims), *self.namespace_uids.values(), *self.stateful_sets}
+
+    def holders(self, claim: _Manifest) -> Iterator[str]:
+        """Yield the `_key` of each object whose deletion deletes the PVC, nearest first."""
+        yield _uid(claim)
+        for owner in list_at(claim, "metadata.ownerReferences"):
+            yield owner["uid"]
+            if stateful_set := self.stateful_sets.get(owner["uid"]):
+                yield from _release_of(stateful_set)
+        yield from _release_of(claim)
+        yield self.namespace_uids.get(claim["metadata"]["namespace"], "")
+
+
+def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
+    """Return a line for each PVC that the update deletes. Ask no cluster if it can delete none."""
+    steps = {_key(step): step for step in preview.steps.values() if _can_delete_claims(step)}
+    if not steps:
+        return []
+    lines: list[str] = []
+    seen: set[str] = set()
+    for storage in _answering(apis):
+        seen |= storage.uids
+        for claim in storage.claims:
+            if step := next((steps[key] for key in storage.holders(claim) if key in steps), None):
+                lines.append(_loss_text(step, claim, storage))
+    unseen = (step for key, step in steps.items() if key not in seen)
+    lines += (_unchecked_text(step) for step in unseen if step.kind in (_CLAIM, _NAMESPACE))
+    return [*map(publishable, lines)]
+
+
+def _can_delete_claims(step: Step) -> bool:
+    return step.kind in (_CLAIM, _NAMESPACE, _STATEFUL_SET, _RELEASE) and step.deletes_object
+
+
+def _answering(apis: Iterable[KubernetesApi]) -> Iterator[_Storage]:
+    for api in apis:
+        try:
+            yield _storage_of(api)
+        except OxideError:
+            continue
+
+
+def _storage_of(api: KubernetesApi) -> _Storage:
+    return _Storage(
+        claims=api.items("/api/v1/persistentvolumeclaims"),
+        volumes={qualified_name(pv): pv for pv in api.items("/api/v1/persistentvolumes")},
+        namespace_uids={
+            qualified_name(namespace): _uid(namespace)
+            for namespace in api.items("/api/v1/namespaces")
+        },
+        stateful_sets={_uid(entry): entry for entry in api.items("/apis/apps/v1/statefulsets")},
+    )
+
+
+def _uid(manifest: _Manifest) -> str:
+    return str(value_at(manifest, "metadata.uid"))
+
+
+def _name(step: Step) -> str:
+    if step.kind == _RELEASE:
+        return f"{step.recorded.get('namespace') or 'default'}/{step.recorded.get('name')}"
+    parts = (value_at(step.recorded, f"metadata.{key}") for key in ("namespace", "name"))
+    return "/".join(filter(None, parts))
+
+
+def _key(step: Step) -> str:
+    """A Helm release has no UID."""
+    return _name(step) if step.kind == _RELEASE else _uid(step.recorded)
+
+
+def _release_of(manifest: _Manifest) -> Iterator[str]:
+    """Yield the Helm release whose deletion deletes the object, if there is one."""
+    annotations = value_at(manifest, "metadata.annotations") or {}
+    name = annotations.get("meta.helm.sh/release-name")
+    if name and annotations.get("helm.sh/resource-policy") != "keep":
+        yield f"{annotations.get('meta.helm.sh/release-namespace')}/{name}"
+
+
+def _verb(step: Step) -> str:
+    return "replaced" if step.is_replacement else "deleted"
+
+
+def _loss_text(step: Step, claim: _Manifest, storage: _Storage) -> str:
+    loss = _verb(step)
+    if step.kind != _CLAIM:
+        noun = "Helm release" if step.kind == _RELEASE else step.kind.rpartition(":")[2]
+        loss = f"deleted, because {noun} {_name(step)} is {_verb(step)}"
+    pv = storage.volumes.get(value_at(claim, "spec.volumeName"))
+    return f"PVC {qualified_name(claim)} is {loss}. {_fate(pv)}"
+
+
+def _fate(pv: _Manifest | None) -> str:
+    if pv is None:
+        return "It has no volume"
+    volume = f"Its volume (PV {qualified_name(pv)})"
+    if value_at(pv, "spec.persistentVolumeReclaimPolicy") == "Retain":
+        return f"{volume} keeps its data, but a new PVC does not get it by itself ({_RETAINED})"
+    return f"{volume} is deleted with all its data ({_NOT_RETAINED})"
+
+
+def _unchecked_text(step: Step) -> str:
+    loss = f"PVC {_name(step)} is {_verb(step)}"
+    if step.kind == _NAMESPACE:
+        loss = f"Namespace {_name(step)} is {_verb(step)}, which deletes any PVC in it"
+    return (
+        f"{loss}. Oxide could not look it up in a cluster. A volume with the reclaim policy "
+        f"`Delete` is deleted with its PVC ({_NOT_RETAINED})"
+    )
