@@ -239,7 +239,7 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
     )
     text = program.read_text()
     for old, new in {
-        'TalosSecrets("secrets", {})': 'TalosSecrets("keys", {}, moved("keys"))',
+        'TalosSecrets("secrets")': 'TalosSecrets("keys", {}, moved("keys"))',
         'Network("network", ': 'Network("net", ',
         'config.get("podCidr")}': 'config.get("podCidr")}, moved("net")',
         '"worker", {': '"web", {"name": "worker", ',
