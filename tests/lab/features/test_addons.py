@@ -47,8 +47,8 @@ OWN_CLAIM = """
 import pulumi_kubernetes as kubernetes
 kubernetes.core.v1.PersistentVolumeClaim(
     "own",
-    metadata={{"name": "own", "annotations": {{"pulumi.com/skipAwait": "true"}}}},
-    spec={{"access_modes": ["{mode}"], "resources": {{"requests": {{"storage": "10Gi"}}}}}},
+    metadata={{"name": "{name}", "annotations": {{"pulumi.com/skipAwait": "true"}}}},
+    spec={{"access_modes": ["ReadWriteOnce"], "resources": {{"requests": {{"storage": "10Gi"}}}}}},
     opts=cluster.kubernetes_options,
 )
 """
@@ -223,11 +223,11 @@ def test_the_plan_says_what_becomes_of_the_volumes_of_deleted_pvcs(stack: Stack)
 
     program = stack.project / "__main__.py"
     original = program.read_text()
-    program.write_text(original + OWN_CLAIM.format(mode="ReadWriteOnce") + OWN_NAMESPACE)
+    program.write_text(original + OWN_CLAIM.format(name="own") + OWN_NAMESPACE)
     stack.up()
     kept, lost = deploy("kept"), deploy("lost")
     set_policy(lost, "Delete")
-    program.write_text(original + OWN_CLAIM.format(mode="ReadWriteOncePod"))
+    program.write_text(original + OWN_CLAIM.format(name="renamed"))
     claims = plan_of(stack)["claims"]
     program.write_text(original)
     stack.up()
