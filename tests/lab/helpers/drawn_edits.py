@@ -51,7 +51,13 @@ class Design:
     is_paused: bool = False
     max_unavailable: int = 1
     pools: dict[str, Pool] = field(default_factory=lambda: {"worker": Pool(count=2)})
-    pool_names: int = 0
+    pool_names: int = field(default=0, compare=False)
+    large_disks: set[str] = field(default_factory=set, compare=False)
+    """The pools, and `cp`, that may have a server whose disk is too large for the first type."""
+
+    @property
+    def groups(self) -> dict[str, Pool]:
+        return {"cp": Pool(self.control_planes, server_type=self.server_type), **self.pools}
 
 
 Edit = Callable[[Design, Random], str | None]
@@ -195,7 +201,22 @@ def _is_ordinary(before: Design, after: Design) -> bool:
     own_workers = [pool for pool in pools if pool.size and not pool.has_join]
     has_place_for_pods = not own_workers or any(not pool.taints for pool in own_workers)
     is_small = sum(pool.size for pool in pools) <= MOST_WORKERS
-    return is_small and has_place_for_pods and not omits_nodes and before != after
+    shrinks_disk = any(
+        pool.server_type == SERVER_TYPES[0] and name in after.large_disks
+        for name, pool in after.groups.items()
+    )
+    return is_small and has_place_for_pods and not (omits_nodes or shrinks_disk or before == after)
+
+
+def _note_disks(before: Design, after: Design) -> None:
+    for name, pool in after.groups.items():
+        old = before.groups.get(name, Pool(count=0))
+        is_renewed = pool.generation != old.generation
+        if is_renewed or not pool.size:
+            after.large_disks.discard(name)
+        may_grow = is_renewed or pool.count > old.count or pool.without != old.without
+        if may_grow and pool.size and pool.server_type != SERVER_TYPES[0]:
+            after.large_disks.add(name)
 
 
 def drawn_updates(design: Design, random: Random) -> Iterator[tuple[Design, list[str]]]:
@@ -204,6 +225,7 @@ def drawn_updates(design: Design, random: Random) -> Iterator[tuple[Design, list
         edited = copy.deepcopy(design)
         edits = random.choices(list(EDITS), list(EDITS.values()), k=random.choice((1, 2, 2, 3)))
         texts = [text for edit in dict.fromkeys(edits) if (text := edit(edited, random))]
+        _note_disks(design, edited)
         if _is_ordinary(design, edited):
             design = edited
             yield design, texts

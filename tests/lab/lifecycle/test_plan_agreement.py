@@ -17,7 +17,7 @@ from tests.lab.helpers.written_designs import write_design
 from tests.support.soak import SEED, SOAK
 
 SEEDS = range(SEED, SEED + 3) if SOAK else [0]
-UPDATES = 11 if SOAK else 4
+UPDATES = 17 if SOAK else 4
 
 
 @pytest.mark.parametrize("form", ["cluster", "composed"])
