@@ -1,5 +1,6 @@
 """Predicts for `oxide plan` which PVCs an update deletes, and what becomes of their volumes."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -38,19 +39,22 @@ class _Storage:
         return {*map(_uid, self.claims), *self.namespace_uids.values(), *self.stateful_sets}
 
     def holders(self, claim: _Manifest) -> Iterator[str]:
-        """Yield the `_key` of each object whose deletion deletes the PVC, nearest first."""
+        """Yield a key of each step that would delete the PVC, nearest first. See `_keys`."""
         yield _uid(claim)
-        for owner in list_at(claim, "metadata.ownerReferences"):
-            yield owner["uid"]
-            if stateful_set := self.stateful_sets.get(owner["uid"]):
-                yield from _release_of(stateful_set)
-        yield from _release_of(claim)
+        yield f"PVC {qualified_name(claim)}"
+        yield from self._owners(claim)
         yield self.namespace_uids.get(claim["metadata"]["namespace"], "")
+
+    def _owners(self, manifest: _Manifest) -> Iterator[str]:
+        for owner in list_at(manifest, "metadata.ownerReferences"):
+            yield owner["uid"]
+            yield from self._owners(self.stateful_sets.get(owner["uid"], {}))
+        yield from _release_of(manifest)
 
 
 def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
     """Return a line for each PVC that the update deletes. Ask no cluster if it can delete none."""
-    steps = {_key(step): step for step in preview.steps.values() if _can_delete_claims(step)}
+    steps = {key: step for step in preview.steps.values() for key in _keys(step)}
     if not steps:
         return []
     lines: list[str] = []
@@ -65,8 +69,26 @@ def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
     return [*map(publishable, lines)]
 
 
-def _can_delete_claims(step: Step) -> bool:
-    return step.kind in (_CLAIM, _NAMESPACE, _STATEFUL_SET, _RELEASE) and step.deletes_object
+def _keys(step: Step) -> Iterator[str]:
+    """Yield a key for each object that the step deletes: its UID, or else its name."""
+    if step.kind == _STATEFUL_SET and step.op == "update":
+        yield from _scaled_away(step)
+    # Deleting a patch only gives up some fields of its object.
+    elif step.deletes_object and re.fullmatch("kubernetes:.*(?<!Patch)", step.kind):
+        yield _name(step) if step.kind == _RELEASE else _uid(step.recorded)
+
+
+def _scaled_away(step: Step) -> Iterator[str]:
+    """Yield the PVCs that a StatefulSet deletes together with its last replicas."""
+    policy = value_at(step.wanted, "spec.persistentVolumeClaimRetentionPolicy.whenScaled")
+    before, after = (value_at(values, "spec.replicas") for values in (step.recorded, step.wanted))
+    if policy != "Delete" or not (isinstance(before, int) and isinstance(after, int)):
+        return
+    namespace, _, name = _name(step).partition("/")
+    first = value_at(step.recorded, "spec.ordinals.start") or 0
+    for template in list_at(step.recorded, "spec.volumeClaimTemplates"):
+        for ordinal in range(first + after, first + before):
+            yield f"PVC {namespace}/{template['metadata']['name']}-{name}-{ordinal}"
 
 
 def _answering(apis: Iterable[KubernetesApi]) -> Iterator[_Storage]:
@@ -100,11 +122,6 @@ def _name(step: Step) -> str:
     return "/".join(filter(None, parts))
 
 
-def _key(step: Step) -> str:
-    """A Helm release has no UID."""
-    return _name(step) if step.kind == _RELEASE else _uid(step.recorded)
-
-
 def _release_of(manifest: _Manifest) -> Iterator[str]:
     """Yield the Helm release whose deletion deletes the object, if there is one."""
     annotations = value_at(manifest, "metadata.annotations") or {}
@@ -114,6 +131,8 @@ def _release_of(manifest: _Manifest) -> Iterator[str]:
 
 
 def _verb(step: Step) -> str:
+    if step.op == "update":
+        return "scaled down"
     return "replaced" if step.is_replacement else "deleted"
 
 

@@ -15,6 +15,7 @@ CLAIM = ("core/v1:PersistentVolumeClaim", {"name": "data", "namespace": "shop", 
 NAMESPACE = ("core/v1:Namespace", {"name": "shop", "uid": "namespace"})
 STATEFUL_SET = ("apps/v1:StatefulSet", {"name": "db", "namespace": "shop", "uid": "set"})
 RELEASE = ("helm.sh/v3:Release", {"name": "db", "namespace": "shop"})
+DATABASE = ("example.com/v1:Database", {"name": "db", "namespace": "shop", "uid": "operated"})
 OWNED = {"ownerReferences": [{"uid": "set"}]}
 LOST = "Its volume (PV pv-1) is deleted with all its data"
 
@@ -25,11 +26,12 @@ class Api(KubernetesApi):
     def __init__(self, policy="Delete", **metadata):
         claim = {"metadata": CLAIM[1] | metadata, "spec": {"volumeName": "pv-1"}}
         pv = {"metadata": {"name": "pv-1"}, "spec": {"persistentVolumeReclaimPolicy": policy}}
+        holders = {"annotations": OF_RELEASE, "ownerReferences": [{"uid": "operated"}]}
         self.lists = {
             "persistentvolumeclaims": [claim],
             "persistentvolumes": [pv],
             "namespaces": [{"metadata": NAMESPACE[1]}],
-            "statefulsets": [{"metadata": {**STATEFUL_SET[1], "annotations": OF_RELEASE}}],
+            "statefulsets": [{"metadata": {**STATEFUL_SET[1], **holders}}],
         }
 
     def items(self, path):
@@ -61,6 +63,7 @@ def losses(api, *steps):
         ([step(NAMESPACE), step(CLAIM)], {}, "deleted"),
         ([step(NAMESPACE, "replace")], {}, "deleted, because Namespace shop is replaced"),
         ([step(STATEFUL_SET)], OWNED, "deleted, because StatefulSet shop/db is deleted"),
+        ([step(DATABASE)], OWNED, "deleted, because Database shop/db is deleted"),
         ([step(RELEASE)], OWNED, "deleted, because Helm release shop/db is deleted"),
         (
             [step(RELEASE)],
@@ -87,6 +90,21 @@ def test_a_pvc_gets_one_line_with_its_cause(steps, metadata, text):
 )
 def test_a_pvc_that_stays_gets_no_line(steps, metadata):
     assert losses(Api(**metadata), *steps) == []
+
+
+@pytest.mark.parametrize(
+    ("policy", "ordinal", "is_lost"),
+    [("Delete", 1, True), ("Delete", 0, False), ("Retain", 1, False)],
+)
+def test_a_stateful_set_may_delete_the_pvc_of_a_removed_replica(policy, ordinal, is_lost):
+    scaling = step(STATEFUL_SET, "update")
+    templates = [{"metadata": {"name": "data"}}]
+    scaling["oldState"]["outputs"]["spec"] = {"replicas": 2, "volumeClaimTemplates": templates}
+    spec = {"replicas": 1, "persistentVolumeClaimRetentionPolicy": {"whenScaled": policy}}
+    scaling["newState"] = {**scaling["oldState"], "inputs": {"spec": spec}}
+    line = f"PVC shop/data-db-1 is deleted, because StatefulSet shop/db is scaled down. {LOST}"
+
+    assert losses(Api(name=f"data-db-{ordinal}"), scaling) == [line] * is_lost
 
 
 def test_a_retained_volume_is_said_to_keep_its_data():
