@@ -152,6 +152,7 @@ def cluster_args(cluster: Assembly) -> ClusterArgs:
     facts = facts_of(config.with_values(api_hostname=hostname), identity.talos_version)
     if config.schematic_source:
         facts["schematic_source"] = list(config.schematic_source)
+        facts["pins_schematic"] = not config.talos.given("image")
     if config.talos.disk_encryption is None:
         # None instead of False, so that the stack output `join` of an older cluster stays the same.
         is_on = cluster.safe_defaults.apply(lambda recorded: ENCRYPTED_DISKS in recorded or None)

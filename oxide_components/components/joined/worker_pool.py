@@ -115,6 +115,7 @@ def _wanted_system(join: JoinArgs) -> WantedSystem:
         talos_version=cast_input(join["talos_version"]),
         schematic_id=join["schematic_id"],
         schematic_source=join.get("schematic_source", ()),
+        pins_schematic=join.get("pins_schematic", False),
         talos_is_chosen=True,
         held=lambda _: cast_input(join.get("held", "")),
     )

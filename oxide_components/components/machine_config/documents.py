@@ -59,6 +59,8 @@ class ClusterFacts(Ranges):
     """ID of the Talos Image Factory schematic from which the nodes' image is built."""
     schematic_source: NotRequired[Sequence[str]]
     """The ID or the extensions in the cluster's settings. Default: none."""
+    pins_schematic: NotRequired[bool]
+    """Whether Oxide has built the image from that source. Default: false."""
     api_hostname: NotRequired[str | None]
     """
     Public DNS name of the Kubernetes API, which is added to the API server's certificate. Default:

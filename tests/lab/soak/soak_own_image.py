@@ -64,6 +64,19 @@ def test_removing_the_last_entry_removes_the_extension_from_all_pools(builder: S
     builder.up()
 
     _assert_runs(builder, "v1.14.3", EMPTY_SCHEMATIC)
+
+
+def test_a_joined_node_from_oxides_image_loses_a_removed_schematic(builder: Stack) -> None:
+    program = builder.project / "__main__.py"
+    program.write_text(program.read_text().replace('"count": 1', '"count": 2'))
+    builder.set("talos.schematicId", GUEST_AGENT_SCHEMATIC)
+    builder.up()
+    builder.unset("talos.schematicId")
+
+    assert list(planned_changes(builder).values()) == ["without system extensions"] * 3
+    builder.up()
+
+    _assert_runs(builder, "v1.14.3", EMPTY_SCHEMATIC)
     builder.destroy()
 
 
