@@ -309,10 +309,12 @@ class ControlPlane(Part):
         empty_pools: Sequence[str] | None,
     ) -> None:
         pools = [pool.name for pool in plan.config.autoscaled_pools]
+        taints = {pool.name: [*map(vars, pool.taints)] for pool in plan.config.pools if pool.taints}
         props = RosterProps(
             **vars(rollout),
             nodes=nodes,
             autoscaled_pools=pools,
+            pool_taints=taints or None,
             empty_pools=empty_pools,
         )
 

@@ -2,6 +2,7 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
@@ -12,7 +13,7 @@ from oxide_components.errors import listed
 from oxide_components.provider.nodes.preview.announcement import Effect
 from oxide_components.provider.nodes.rescheduling import Change, Placement, placement
 
-from .node_steps import NodeStep
+from .node_steps import OMITTED, NodeStep
 
 
 def drain_obstacles(api: KubernetesApi, steps: Sequence[NodeStep]) -> Iterator[str]:
@@ -21,6 +22,7 @@ def drain_obstacles(api: KubernetesApi, steps: Sequence[NodeStep]) -> Iterator[s
     placements = [(step, _placement(api, step, change)) for step in steps if step.effect.takes_out]
     if not placements:
         return
+    yield from _refused_removal(api, [step for step in steps if step.change == OMITTED], change)
     yield from _blocked_drains(api, placements)
     yield from _disrupted_pods(
         [pods for step, pods in placements if step.effect == Effect.REBOOTED]
@@ -40,6 +42,18 @@ def _placement(api: KubernetesApi, step: NodeStep, change: Change) -> Placement:
         # A new NoExecute taint also evicts the pods that fit on no other node.
         return Placement()
     return placement(api, [step.node], change, comes_back=step.effect == Effect.REBOOTED)
+
+
+def _refused_removal(
+    api: KubernetesApi, omitted: Sequence[NodeStep], change: Change
+) -> Iterator[str]:
+    """Yield why the update will keep the nodes of a deleted pool. A deleted cluster keeps none."""
+    if {step.role for step in omitted} != {ROLE_WORKER}:
+        return
+    # Only the machine config shows whether a `hostPath` is on the node's own disk.
+    pods = replace(placement(api, [step.node for step in omitted], change), erased_paths={})
+    if reason := pods.never_reason() or pods.no_room_reason(pods.shortage_reason(api)):
+        yield f"The update will stop at its end: {publishable(reason)}"
 
 
 def _blocked_drains(

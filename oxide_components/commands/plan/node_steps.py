@@ -182,7 +182,7 @@ def _last_deletions(
     announced = {change.node for changes in steps_by_urn.values() for change in changes}
     for olds, news in nodes:
         if olds and not (news or olds.node_name in staying or olds.node_name in announced):
-            yield NodeStep(olds.cluster_name, olds.node_name, olds.role, _GONE, Effect.DELETED)
+            yield NodeStep(olds.cluster_name, olds.node_name, olds.role, OMITTED, Effect.DELETED)
 
 
 def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
@@ -251,5 +251,7 @@ to `NodeStep` objects.
 """
 
 _GONE: Final = "removed from the cluster"
+OMITTED: Final = "no longer in the program"
+"""The change of a node whose pool or cluster is deleted, which no preview has checked."""
 _END: Final = "end of the update"
 """Stands for the URN of the deletions, which Pulumi starts after all other steps."""

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.hetzner.api import with_retry_advice
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
@@ -56,12 +57,13 @@ def remove_nodes(
     *,
     recorded: Sequence[Endpoint],
     staying: Sequence[PlannedNode] = (),
-    adds_workers_later: bool = False,
+    later: Sequence[Place] = (),
 ) -> None:
     """
     Drain and wipe nodes, then allow the deletion of their servers.
 
-    `recorded` are the control planes in the state, and `staying` the nodes that remain.
+    `recorded` are the control planes in the state, `staying` the nodes that remain, and `later` the
+    workers that the run creates afterwards.
     """
     if not (names := [node.name for node in removed]):
         return
@@ -88,7 +90,7 @@ def remove_nodes(
             change = Change(
                 leaving=names,
                 staying=staying,
-                adds_workers_later=adds_workers_later,
+                later=later,
                 config_of=config_of,
             )
             _remove(talosctl, api, cluster, removed, change)

@@ -30,6 +30,7 @@ from oxide_components.clients.kubernetes.scheduling import (
     terms_text,
     volume_terms,
 )
+from oxide_components.common.facts import kubernetes_labels
 from oxide_components.common.facts.naming import (
     CLUSTER_AUTOSCALER,
     CONTROL_PLANE_POOL,
@@ -154,8 +155,8 @@ class Placement:
     """Whether the cluster autoscaler can add a node."""
     gets_room_later: bool = False
     """
-    Whether pods have to wait for room that comes after the removal: new workers, or control planes
-    that become schedulable because the last workers are gone.
+    Whether pods have to wait for room that comes after the removal: new workers whose taints they
+    tolerate, or control planes that become schedulable because the last workers are gone.
     """
 
     def pods(self, answer: Answer) -> list[Verdict]:
@@ -250,7 +251,10 @@ class Placement:
         fix = "add a worker, or lower the pods' requests or replicas"
         if self.cordoned:
             fix = f"run `kubectl uncordon {' '.join(sorted(self.cordoned))}`, {fix}"
-        return f"{alternative}, or make room first: {fix}. {self._let_wait_on(registered)}"
+        return (
+            f"{alternative}, or make room first: {fix}. If your program declares these pods, "
+            f"change them in an earlier update. {self._let_wait_on(registered)}"
+        )
 
     def erased_reason(self) -> str | None:
         """Return an error message if a removal would erase local volumes, else None."""
@@ -315,8 +319,8 @@ class Change:
     Nodes that are meant to remain in the cluster. If one has no Node object, it counts as
     temporarily unavailable.
     """
-    adds_workers_later: bool = False
-    """Whether the run creates workers or an autoscaled pool, but only after the removal."""
+    later: Sequence[Place] = ()
+    """Workers and autoscaled pools that the run creates, but only after the removal."""
     config_of: ConfigReader | None = None
     """Shows which user volumes are on Hetzner volumes. Without it, all count as local."""
 
@@ -361,6 +365,7 @@ def placement(
     affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
 
     verdicts = []
+    recreated: list[Pod] = []
     lone_pods = []
     erased: dict[Claim, str] = {}
     erased_paths: dict[str, str] = {}
@@ -368,6 +373,7 @@ def placement(
     for name, place in gone.items():
         pods = pods_on(api, name)
         moving = [*filter(_has_to_move, pods)]
+        recreated += filter(has_controller, moving)
         if not comes_back:
             disk = LocalDisk(place=place, node=nodes.get(name), config_of=change.config_of)
             erased |= dict.fromkeys(disk.claims(pods, volumes, existing), name)
@@ -389,6 +395,8 @@ def placement(
             refused |= claims_of(pod) if verdict.needs else set()
     has_other_workers = any(map(_is_fixed_worker, existing))
     removes_last_workers = any(map(_is_fixed_worker, gone.values())) and not has_other_workers
+    opens_control_planes = removes_last_workers and any(map(_is_closed_control_plane, existing))
+    has_later_place = any(all(map(place.is_tolerated_by, recreated)) for place in change.later)
     return Placement(
         verdicts=verdicts,
         lone_pods=lone_pods,
@@ -412,7 +420,7 @@ def placement(
         nodes=[*gone],
         broken={name for name in gone if _is_broken(nodes.get(name))},
         can_grow=bool(growing),
-        gets_room_later=removes_last_workers or change.adds_workers_later,
+        gets_room_later=opens_control_planes or has_later_place,
     )
 
 
@@ -546,6 +554,10 @@ def _is_broken(node: KubeNode | None) -> bool:
 def _is_fixed_worker(place: Place) -> bool:
     pool = place.labels.get(POOL_NODE_LABEL, CONTROL_PLANE_POOL)
     return pool != CONTROL_PLANE_POOL and NODE_GROUP_LABEL not in place.labels
+
+
+def _is_closed_control_plane(place: Place) -> bool:
+    return any(taint["key"] == kubernetes_labels.CONTROL_PLANE for taint in place.taints)
 
 
 def _nodes_of(pods: Iterable[Verdict]) -> list[str]:

@@ -15,6 +15,9 @@ from tests.lab.helpers.availability import (
     run_large_pods,
 )
 from tests.lab.helpers.node_lab import eventually
+from tests.lab.helpers.own_images import add_joined_pool
+from tests.lab.helpers.plan_comparison import plan_of
+from tests.lab.helpers.rollouts import temporary_settings
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 
 _RULE = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}}
@@ -83,6 +86,29 @@ def test_full_workers_get_a_larger_type_with_one_more_worker_and_keep_it(
     run_large_pods(stack, APPLICATION, 10, "3Gi")
     stack.set("workerServerType", "cx33")
     _failed_up(stack, "larger-worker-1 stays cx43", "of memory is requested")
+    assert len(stack.consistent_nodes()) == 3
+    stack.discard()
+
+
+def test_room_that_the_pods_cannot_use_keeps_their_node(new_stack: Callable[..., Stack]) -> None:
+    stack = new_stack("unusable", controlPlanes=1, workers=1)
+    enable_addons(stack, "cloudController")
+    program = stack.project / "__main__.py"
+    original = program.read_text()
+    add_joined_pool(stack)
+    stack.up()
+    run_large_pods(stack, APPLICATION, 2, "5Gi")
+
+    pool = {"name": "db", "autoscale.max": 1, "taints[0]": "example.com/db=yes:NoSchedule"}
+    settings = {"workers": 0, **{f"workerPools[0].{key}": value for key, value in pool.items()}}
+    with temporary_settings(stack, settings):
+        _failed_up(stack, "The other nodes have no room")
+
+    program.write_text(original)
+    (obstacle,) = plan_of(stack)["obstacles"]
+    assert obstacle.startswith("The update will stop at its end: The other nodes have no room")
+    _failed_up(stack, "The other nodes have no room")
+    _await_all_pods(stack)
     assert len(stack.consistent_nodes()) == 3
     stack.discard()
 

@@ -1,7 +1,7 @@
 """Report in a preview how removals affect pods and servers. The update checks each node again."""
 
 import time
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
@@ -37,7 +37,7 @@ def preview_removals(
     coming: Iterable[PlannedNode] = (),
     staying: Iterable[PlannedNode] = (),
     ended_pools: Collection[str] = (),
-    adds_workers_later: bool = False,
+    later: Sequence[Place] = (),
     after_repairs: bool = False,
 ) -> None:
     """
@@ -61,7 +61,7 @@ def preview_removals(
         ],
         staying=[*staying],
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
-        adds_workers_later=adds_workers_later,
+        later=later,
     )
     try:
         api, pod_placement = quick_placement(recorded, leaving, change)

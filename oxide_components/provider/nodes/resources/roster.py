@@ -20,6 +20,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, with_retry_advice
+from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.common.facts.naming import LABEL_POOL, ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.common.process.progress import log_facts, log_info
@@ -162,7 +163,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
                 news,
                 recorded=olds.control_planes,
                 staying=staying,
-                adds_workers_later=_adds_workers(olds, news),
+                later=_growing_pools(olds, news),
             )
             if former_names:
                 make_room(news, former_names, [node.name for node in staying])
@@ -209,9 +210,12 @@ def nodes_to_remove(
     return [node for node in removed if node not in superseded], [*deferred, *superseded]
 
 
-def _adds_workers(olds: RosterProps, news: RosterProps) -> bool:
-    adds_pool = not set(news.autoscaled_pools) <= set(olds.autoscaled_pools)
-    return adds_pool or any(node.role == ROLE_WORKER for node in new_nodes(olds, news))
+def _growing_pools(olds: RosterProps, news: RosterProps) -> list[Place]:
+    """Return a `Place` for each pool with new workers, and for each new autoscaled pool."""
+    pools = {node.pool for node in new_nodes(olds, news) if node.role == ROLE_WORKER}
+    pools |= set(news.autoscaled_pools) - set(olds.autoscaled_pools)
+    taints = news.pool_taints or {}
+    return [Place(labels={}, taints=taints.get(pool, ()), is_planned=True) for pool in pools]
 
 
 def _needs_update(olds: RosterProps, news: RosterProps) -> bool:
@@ -340,7 +344,7 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
             coming=[*new_nodes(olds, news), *readmitted],
             staying=_staying(olds, news),
             ended_pools=ended_pools,
-            adds_workers_later=_adds_workers(olds, news),
+            later=_growing_pools(olds, news),
             # Workers that an earlier run replaced are removed only after the new ones are healthy.
             after_repairs=not ended_pools and leaving.isdisjoint(olds.names),
         )

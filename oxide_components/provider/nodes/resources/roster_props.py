@@ -1,6 +1,6 @@
 """The properties of the `Roster` resource."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Self
@@ -24,6 +24,8 @@ class RosterProps(ChangeInputs):
     subnet_id: str | None = None
     """For a joining pool: the workers' subnet, to check that the pool's token can access it."""
     autoscaled_pools: Sequence[str] = ()
+    pool_taints: Mapping[str, Sequence[Mapping[str, str]]] | None = None
+    """The taints of the cluster's own pools that have any, by pool."""
     empty_pools: Sequence[str] | None = None
     """The pools that a composed cluster declares with a count of 0."""
     superseded: Sequence[PlannedNode] | None = None

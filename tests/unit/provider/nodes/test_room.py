@@ -8,6 +8,9 @@ import pytest
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
 from oxide_components.clients.kubernetes.objects import UNSCHEDULABLE
 from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.commands.plan.drains import drain_obstacles
+from oxide_components.commands.plan.node_steps import OMITTED, NodeStep
+from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.facts.naming import (
     CLUSTER_AUTOSCALER,
     NODE_GROUP_LABEL,
@@ -16,6 +19,7 @@ from oxide_components.common.facts.naming import (
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
 from oxide_components.provider.nodes.inputs import DrainInputs, NodeInputs
+from oxide_components.provider.nodes.preview.announcement import Effect
 from oxide_components.provider.nodes.rescheduling import (
     PLACE_TIMEOUT,
     Change,
@@ -33,6 +37,7 @@ from tests.support.fakes.kubernetes.workload import PODS, Workload
 WORKER = {POOL_NODE_LABEL: "worker"}
 FULL = Workload("full", "1", memory=6)
 SHOP = Workload("shop", "22", memory=2)
+RESERVED = {"key": "db", "effect": "NoSchedule"}
 TO_INSIST = "`kubectl drain 2 --ignore-daemonsets --delete-emptydir-data`"
 
 
@@ -324,21 +329,53 @@ def test_workers_that_are_created_first_may_have_room(new_cluster):
     _check(new_cluster(FULL, SHOP), coming=[Place.planned("nbg1", "large")])
 
 
-def test_workers_that_are_created_afterwards_may_have_room(new_cluster):
+@pytest.mark.parametrize("taints", [[], [RESERVED]])
+def test_workers_that_are_created_afterwards_may_have_room(new_cluster, taints):
     cluster = new_cluster(FULL, SHOP)
+    for pod in _pods(cluster, "shop"):
+        pod["spec"]["tolerations"] = taints
 
-    _remove(cluster, adds_workers_later=True)
+    _remove(cluster, later=[Place(labels={}, taints=taints)])
 
     assert _nodes(cluster, "shop") == ["", "1"]
+
+
+def test_a_new_pool_whose_taint_rejects_the_pods_has_no_room(new_cluster):
+    with pytest.raises(LeftBehindError, match="requested by pod default/shop-1"):
+        _check(new_cluster(FULL, SHOP), later=[Place(labels={}, taints=[RESERVED])])
 
 
 def test_the_last_worker_is_removed_without_room(new_cluster):
-    cluster = new_cluster(FULL, SHOP)
-    cluster.nodes["1"]["metadata"]["labels"] = {}
+    cluster = new_cluster(FULL, SHOP, nodes="123")
+    cluster.nodes["1"]["metadata"]["labels"] = {NODE_GROUP_LABEL: "burst"}
+    cluster.nodes["3"]["metadata"]["labels"] = {}
+    cluster.nodes["3"]["spec"]["taints"] = [{"key": CONTROL_PLANE, "effect": "NoSchedule"}]
 
     _remove(cluster)
 
-    assert _nodes(cluster, "shop") == ["", "1"]
+    assert "2" not in _nodes(cluster, "shop")
+
+
+def test_control_planes_that_are_already_schedulable_gain_no_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    cluster.nodes["1"]["metadata"]["labels"] = {}
+
+    with pytest.raises(LeftBehindError, match="is free on 1"):
+        _check(cluster)
+
+
+def test_the_plan_says_if_a_deleted_pools_pods_have_no_room(new_cluster):
+    def obstacles(*roles):
+        steps = [NodeStep("demo", "2", role, OMITTED, Effect.DELETED) for role in roles]
+        return [*drain_obstacles(cluster.api, steps)]
+
+    cluster = new_cluster(FULL, SHOP)
+    (obstacle,) = obstacles("worker")
+
+    assert obstacle.startswith("The update will stop at its end: The other nodes have no room")
+    assert obstacles("worker", "control-plane") == []
+    cluster.add_node("3", WORKER)
+    assert obstacles("worker") == []
 
 
 def test_control_planes_that_run_all_pods_are_not_removed_without_room(new_cluster):
