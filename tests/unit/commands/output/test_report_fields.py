@@ -67,15 +67,13 @@ def test_the_node_selector_of_a_pod_that_cannot_move_is_masked(store):
     assert "zq" not in obstacle
 
 
-def test_the_reason_why_drains_were_not_checked_is_masked(store, monkeypatch):
+def test_the_reason_why_drains_were_not_checked_is_masked(store):
     def fail(*_):
         raise OSError("denied for zqsecret")
 
     store.before_request = fail
-    monkeypatch.setattr(plan_command, "initial_state", lambda _: {})
-    monkeypatch.setattr(plan_command, "apis_of", lambda *_: [("demo", store.client())])
 
-    (obstacle,) = plan_command._obstacles(None, [REBOOT])
+    (obstacle,) = plan_command._drain_problems({"demo": store.client()}, [REBOOT])
 
     assert "denied for [secret]" in obstacle
 
