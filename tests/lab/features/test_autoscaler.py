@@ -15,7 +15,7 @@ import pytest
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
 from tests.lab.helpers.addons import enable_addons
-from tests.lab.helpers.autoscaler_stand_in import autoscaler
+from tests.lab.helpers.autoscaler_stand_in import SCALE_DOWN_DISABLED, autoscaler
 from tests.lab.helpers.availability import monitor_availability
 from tests.lab.helpers.node_lab import STEP_TIMEOUT, eventually
 from tests.lab.helpers.plan_comparison import DELETED, plan_of
@@ -255,8 +255,10 @@ def test_a_pool_cannot_become_a_fixed_one(stack: Stack) -> None:
 def test_removing_a_pool_deletes_its_nodes(stack: Stack) -> None:
     stack.unset("workerPools")
     refused = stack.run("preview")
-    stack.kubectl("delete", "deployment", "web")
     nodes = set(_autoscaled_servers(stack))
+    # The autoscaler would otherwise delete the idle nodes before Oxide does.
+    stack.kubectl("annotate", "nodes", "--overwrite", *nodes, f"{SCALE_DOWN_DISABLED}=true")
+    stack.kubectl("delete", "deployment", "web")
     plan = plan_of(stack)
     stack.up()
 

@@ -48,6 +48,8 @@ from tests.lab.helpers.autoscaler_template import (
 )
 from tests.lab.helpers.stacks import Stack
 
+SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
+
 IDLE = 3.0
 """Seconds that a node must be idle before it is deleted. The official default is ten minutes."""
 
@@ -294,8 +296,10 @@ def _scale(program: Program, stack: Stack) -> None:
             continue
         for server in schedulable:
             blocking_pods = [pod for pod in pods if _blocks_removal(server, pod)]
+            annotations = nodes.get(server.name, {}).get("metadata", {}).get("annotations", {})
+            is_kept = annotations.get(SCALE_DOWN_DISABLED) == "true"
             # The scheduler may let ten seconds pass before it tries a pod again.
-            if server in booting or server.name in used or pending:
+            if server in booting or server.name in used or pending or is_kept:
                 program.empty_since.pop(server.name, None)
                 continue
             since = program.empty_since.setdefault(server.name, time.monotonic())
