@@ -3,17 +3,17 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.commands.output.streams import publishable
+from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import OxideError
 
+from .other_changes import noun_of
 from .preview import Preview, Step
-
-_Manifest = Mapping[str, Any]
 
 _CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
 _NAMESPACE: Final = "kubernetes:core/v1:Namespace"
@@ -28,24 +28,24 @@ _NOT_RETAINED: Final = "docs/storage.md#keeping-a-volume-when-its-pvc-is-deleted
 class _Storage:
     """The objects of a running cluster."""
 
-    claims: Sequence[_Manifest]
-    volumes: Mapping[str, _Manifest]
+    claims: Sequence[Manifest]
+    volumes: Mapping[str, Manifest]
     namespace_uids: Mapping[str, str]
-    stateful_sets: Mapping[str, _Manifest]
+    stateful_sets: Mapping[str, Manifest]
     """By UID."""
 
     @property
     def uids(self) -> set[str]:
         return {*map(_uid, self.claims), *self.namespace_uids.values(), *self.stateful_sets}
 
-    def holders(self, claim: _Manifest) -> Iterator[str]:
+    def holders(self, claim: Manifest) -> Iterator[str]:
         """Yield a key of each step that would delete the PVC, nearest first. See `_keys`."""
         yield _uid(claim)
         yield f"PVC {qualified_name(claim)}"
         yield from self._owners(claim)
         yield self.namespace_uids.get(claim["metadata"]["namespace"], "")
 
-    def _owners(self, manifest: _Manifest) -> Iterator[str]:
+    def _owners(self, manifest: Manifest) -> Iterator[str]:
         for owner in list_at(manifest, "metadata.ownerReferences"):
             yield owner["uid"]
             yield from self._owners(self.stateful_sets.get(owner["uid"], {}))
@@ -111,7 +111,7 @@ def _storage_of(api: KubernetesApi) -> _Storage:
     )
 
 
-def _uid(manifest: _Manifest) -> str:
+def _uid(manifest: Manifest) -> str:
     return str(value_at(manifest, "metadata.uid"))
 
 
@@ -122,7 +122,7 @@ def _name(step: Step) -> str:
     return "/".join(filter(None, parts))
 
 
-def _release_of(manifest: _Manifest) -> Iterator[str]:
+def _release_of(manifest: Manifest) -> Iterator[str]:
     """Yield the Helm release whose deletion deletes the object, if there is one."""
     annotations = value_at(manifest, "metadata.annotations") or {}
     name = annotations.get("meta.helm.sh/release-name")
@@ -136,16 +136,15 @@ def _verb(step: Step) -> str:
     return "replaced" if step.is_replacement else "deleted"
 
 
-def _loss_text(step: Step, claim: _Manifest, storage: _Storage) -> str:
+def _loss_text(step: Step, claim: Manifest, storage: _Storage) -> str:
     loss = _verb(step)
     if step.kind != _CLAIM:
-        noun = "Helm release" if step.kind == _RELEASE else step.kind.rpartition(":")[2]
-        loss = f"deleted, because {noun} {_name(step)} is {_verb(step)}"
+        loss = f"deleted, because {noun_of(step.kind)} {_name(step)} is {_verb(step)}"
     pv = storage.volumes.get(value_at(claim, "spec.volumeName"))
     return f"PVC {qualified_name(claim)} is {loss}. {_fate(pv)}"
 
 
-def _fate(pv: _Manifest | None) -> str:
+def _fate(pv: Manifest | None) -> str:
     if pv is None:
         return "It has no volume"
     volume = f"Its volume (PV {qualified_name(pv)})"

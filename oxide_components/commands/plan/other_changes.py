@@ -82,13 +82,13 @@ def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
             )
         elif (step.kind, step.op) == (AutoscaledPool.type_token, "delete"):
             yield OtherChange(f"delete autoscaled pool {step.recorded['pool']} with its nodes")
-        elif noun := _noun(step.kind):
+        elif noun := noun_of(step.kind):
             verb = "replace" if step.is_replacement else step.op
             text = f"{verb} {noun} {_name(urn, step)}".rstrip()
             yield OtherChange(text, is_creation=step.op == "create")
 
 
-def _noun(kind: str) -> str:
+def noun_of(kind: str) -> str:
     """
     Return the display name of a resource type, or "" if `oxide plan` does not list changes to
     resources of that type.

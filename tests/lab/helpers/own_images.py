@@ -4,6 +4,7 @@ import json
 
 from hcloud.server_types import ServerType
 
+from tests.lab.helpers.plan_comparison import plan_of
 from tests.lab.helpers.stacks import Stack
 
 GUEST_AGENT = "siderolabs/qemu-guest-agent"
@@ -39,6 +40,4 @@ def schematics(stack: Stack) -> dict[str, str]:
 
 def planned_changes(stack: Stack) -> dict[str, str]:
     """The change that `oxide plan` shows for each node."""
-    plan = stack.oxide("plan", "--json")
-    assert plan.returncode == 0, plan.stdout + plan.stderr
-    return {step["node"]: step["change"] for step in json.loads(plan.stdout)["nodes"]}
+    return {step["node"]: step["change"] for step in plan_of(stack)["nodes"]}
