@@ -83,9 +83,14 @@ def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
         elif (step.kind, step.op) == (AutoscaledPool.type_token, "delete"):
             yield OtherChange(f"delete autoscaled pool {step.recorded['pool']} with its nodes")
         elif noun := noun_of(step.kind):
-            verb = "replace" if step.is_replacement else step.op
-            text = f"{verb} {noun} {_name(urn, step)}".rstrip()
+            text = f"{_verb(step)} {noun} {_name(urn, step)}".rstrip()
             yield OtherChange(text, is_creation=step.op == "create")
+
+
+def _verb(step: Step) -> str:
+    if step.op == "delete" and step.is_retained:
+        return "stop managing"
+    return "replace" if step.is_replacement else step.op
 
 
 def noun_of(kind: str) -> str:

@@ -34,7 +34,9 @@ class Step:
     wanted: Mapping[str, Any]
     """Inputs from the program. Empty for a resource that is being deleted."""
     is_retained: bool = False
-    """Whether `retainOnDelete` or `deletedWith` keeps Pulumi from asking for its deletion."""
+    """Whether the resource has the option `retainOnDelete`."""
+    is_deleted_with: bool = False
+    """Whether the update also deletes the resource that its option `deletedWith` names."""
 
     @property
     def is_replacement(self) -> bool:
@@ -43,7 +45,8 @@ class Step:
     @property
     def deletes_object(self) -> bool:
         """Whether the existing object is deleted, and not only removed from the state."""
-        return (self.op == "delete" or self.is_replacement) and not self.is_retained
+        is_skipped = self.is_retained or self.is_deleted_with
+        return (self.op == "delete" or self.is_replacement) and not is_skipped
 
     def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
         """
@@ -117,8 +120,11 @@ def read(text: str) -> Preview:
             needs = state.get("dependencies", ())
             wanted = new.get("inputs", {})
             recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
-            is_retained = bool(old.get("retainOnDelete")) or old.get("deletedWith") in deleted
-            step = Step(entry["op"], state["type"], needs, recorded, wanted, is_retained)
+            is_retained = bool(old.get("retainOnDelete"))
+            is_deleted_with = old.get("deletedWith") in deleted
+            step = Step(
+                entry["op"], state["type"], needs, recorded, wanted, is_retained, is_deleted_with
+            )
             steps[entry["urn"]] = replace(step, op="same") if _moves_current(step) else step
     for entry in digest.get("diagnostics") or ():
         urn = entry.get("urn", "")

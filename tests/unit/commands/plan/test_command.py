@@ -284,14 +284,16 @@ def test_a_node_that_only_gets_another_urn_is_not_announced_as_deleted() -> None
     assert [step.node for step in plan_of(read(json.dumps(preview))).nodes] == ["lab-worker-3"]
 
 
-def test_the_deletion_of_a_programs_own_server_is_listed() -> None:
+@pytest.mark.parametrize(("is_retained", "verb"), [(False, "delete"), (True, "stop managing")])
+def test_the_deletion_of_a_programs_own_server_is_listed(is_retained, verb) -> None:
     kind = "hcloud:index/server:Server"
     state = {"type": kind, "custom": True, "outputs": {"name": "database"}}
+    state["retainOnDelete"] = is_retained
     step = {"op": "delete", "urn": f"urn:pulumi:s::p::{kind}::db", "oldState": state}
 
     plan = plan_of(read(json.dumps({"steps": [step]})))
 
-    assert [change.text for change in plan.others] == ["delete server database"]
+    assert [change.text for change in plan.others] == [f"{verb} server database"]
 
 
 def test_a_node_whose_server_exists_gets_no_new_server() -> None:
