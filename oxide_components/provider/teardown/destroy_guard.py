@@ -42,6 +42,7 @@ from .stack_objects import (
     read_stack_objects,
     read_stack_state,
 )
+from .verify_objects import is_test_balancer
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """
@@ -144,9 +145,10 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
     nodes = [server for server in inside if props.is_own(server, is_marked=bool(marked))]
     foreign: list[HetznerObject] = [("server", server) for server in inside if server not in nodes]
     others = {server.id for server in servers if not project.owns(server)}
+    balancers = project.all("load balancer")
     foreign += [
         ("load balancer", balancer)
-        for balancer in project.all("load balancer")
+        for balancer in balancers
         # Ignore load balancers of Services: `CloudCleanup` deletes them before the subnets.
         if is_inside(balancer)
         and not project.owns(balancer)
@@ -193,7 +195,36 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         for server in servers
         if not (server.id in to_delete or stack.will_leave("server", server))
     ]
+    reasons += _ambiguous_balancers(props, balancers, staying)
     return reasons + used_by_others(resources, staying)
+
+
+def _ambiguous_balancers(
+    props: ClusterNetwork, balancers: Sequence[BoundLoadBalancer], staying: Sequence[BoundServer]
+) -> list[str]:
+    """
+    Return an error message for each load balancer that may be another tool's.
+
+    Without a server as its target, only its subnet shows the owner. Oxide's clusters keep to their
+    subnets, but others need not. `CloudCleanup` cannot decide this: by then, the targets are gone.
+    """
+    is_shared = any(
+        str(link.network.id) == props.network_id
+        for server in staying
+        if naming.LABEL_CLUSTER not in server.labels
+        for link in server.private_net or ()
+    )
+    return [
+        f"load balancer {balancer.name} has no server as its target, so it may belong to another "
+        f"cluster in the network. If it does, detach it (`hcloud load-balancer detach-from-network "
+        f"{balancer.id} --network {props.network_id}`). Otherwise delete it (`hcloud load-balancer "
+        f"delete {balancer.id}`)"
+        for balancer in balancers
+        if is_shared
+        and props.is_of_service(balancer, ())
+        and not any(target.server for target in balancer.targets or ())
+        and not is_test_balancer(balancer, props.cluster_name, props.network_id)
+    ]
 
 
 def _destroyed_neighbors(props: DestroyGuardProps, stack: StackObjects) -> list[ClusterNetwork]:
