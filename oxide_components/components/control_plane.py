@@ -55,7 +55,7 @@ from .servers.image_selection import image_for
 from .servers.join import JoinArgs
 from .servers.nodes import declare_node, machine_configuration
 from .servers.server import ServerPool
-from .servers.workers import planned_workers
+from .servers.workers import planned_workers, pool_taints
 from .talos_secrets import TalosSecrets
 
 
@@ -309,12 +309,11 @@ class ControlPlane(Part):
         empty_pools: Sequence[str] | None,
     ) -> None:
         pools = [pool.name for pool in plan.config.autoscaled_pools]
-        taints = {pool.name: [*map(vars, pool.taints)] for pool in plan.config.pools if pool.taints}
         props = RosterProps(
             **vars(rollout),
             nodes=nodes,
             autoscaled_pools=pools,
-            pool_taints=taints or None,
+            pool_taints=pool_taints(plan.config.pools),
             empty_pools=empty_pools,
         )
 

@@ -84,14 +84,16 @@ class Place:
         )
 
     @classmethod
-    def planned(cls, location: str, pool: str = "", name: str = "") -> Self:
+    def planned(
+        cls, location: str, pool: str = "", name: str = "", taints: Collection[Taint] = ()
+    ) -> Self:
         """
         Create a `Place` for a node that does not exist yet. Pass an empty string for a value that
         is unknown.
         """
         where = dict.fromkeys((LOCATION, _REGION, _ZONE), location)
         labels = {key: value for key, value in {**where, POOL_NODE_LABEL: pool}.items() if value}
-        return cls(labels={HOST: name, **labels}, is_planned=True)
+        return cls(labels={HOST: name, **labels}, taints=taints, is_planned=True)
 
     @property
     def name(self) -> str:

@@ -31,6 +31,7 @@ from oxide_components.provider.nodes.resources.node import Node
 from oxide_components.provider.nodes.resources.node_config import NodeConfig
 from oxide_components.provider.nodes.resources.node_props import NodeProps
 from oxide_components.provider.nodes.resources.roster import Roster
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
 from oxide_components.settings.cost import Span
 
 from .claims import claim_losses
@@ -366,7 +367,7 @@ def _with_observations(next_plan: Plan, preview: Preview, pulumi: PulumiCli) -> 
     """Add what only the state and the running clusters show."""
     state = initial_state(pulumi)
     apis = dict(apis_of(state, QUICK_API_TIMEOUT))
-    obstacles = [*_other_runs(state, pulumi), *_drain_problems(apis, next_plan.nodes)]
+    obstacles = [*_other_runs(state, pulumi), *_drain_problems(apis, next_plan.nodes, preview)]
     return replace(next_plan, obstacles=obstacles, claims=claim_losses(preview, apis.values()))
 
 
@@ -377,13 +378,19 @@ def _other_runs(state: Mapping[str, Any], pulumi: PulumiCli) -> Iterator[str]:
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
 
 
-def _drain_problems(apis: Mapping[str, KubernetesApi], steps: Sequence[NodeStep]) -> Iterator[str]:
+def _drain_problems(
+    apis: Mapping[str, KubernetesApi], steps: Sequence[NodeStep], preview: Preview
+) -> Iterator[str]:
     """Yield a message for PDBs that block a drain, and for pods that cannot move."""
+    pairs = [step.both(RosterProps) for step in preview.of(Roster.type_token)]
+    rosters = [news for _, news in pairs if news]
     for name, api in apis.items():
         # Cache list requests, which are the same for every node.
         api.items = cache(api.items)  # type: ignore[method-assign]
         try:
-            yield from drain_obstacles(api, [step for step in steps if step.cluster == name])
+            yield from drain_obstacles(
+                api, [step for step in steps if step.cluster == name], rosters
+            )
         except OxideError as error:
             reason = publishable(str(error))
             yield f"PDBs and pods were not checked, because {name} does not answer: {reason}"

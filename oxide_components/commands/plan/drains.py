@@ -6,19 +6,21 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
-from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.commands.output.streams import publishable
 from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.errors import listed
 from oxide_components.provider.nodes.preview.announcement import Effect
 from oxide_components.provider.nodes.rescheduling import Change, Placement, placement
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
 
 from .node_steps import OMITTED, NodeStep
 
 
-def drain_obstacles(api: KubernetesApi, steps: Sequence[NodeStep]) -> Iterator[str]:
+def drain_obstacles(
+    api: KubernetesApi, steps: Sequence[NodeStep], rosters: Sequence[RosterProps] = ()
+) -> Iterator[str]:
     """Yield a message for each problem with the drains of one cluster's steps."""
-    change = _change(steps)
+    change = _change(steps, rosters)
     placements = [(step, _placement(api, step, change)) for step in steps if step.effect.takes_out]
     if not placements:
         return
@@ -29,10 +31,14 @@ def drain_obstacles(api: KubernetesApi, steps: Sequence[NodeStep]) -> Iterator[s
     )
 
 
-def _change(steps: Sequence[NodeStep]) -> Change:
-    adds_worker = any(step.effect == Effect.CREATED and step.role == ROLE_WORKER for step in steps)
+def _change(steps: Sequence[NodeStep], rosters: Sequence[RosterProps]) -> Change:
+    created = {step.node for step in steps if step.effect == Effect.CREATED}
     return Change(
-        coming=[Place.planned(location="")] if adds_worker else [],
+        coming=[
+            place
+            for roster in rosters
+            for place in roster.new_places(node for node in roster.planned if node.name in created)
+        ],
         leaving={step.node for step in steps if step.effect == Effect.DELETED},
     )
 

@@ -11,7 +11,12 @@ from oxide_components.components.base.part import Part
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.rolling_update import declare_node_updates, deferred_configs
 from oxide_components.components.servers.join import JoinArgs, join_problem, separate_fields
-from oxide_components.components.servers.workers import PlannedPool, worker_facts, worker_patches
+from oxide_components.components.servers.workers import (
+    PlannedPool,
+    pool_taints,
+    worker_facts,
+    worker_patches,
+)
 from oxide_components.engine.properties import cast_input, load
 from oxide_components.engine.resource import in_this_stack, with_own_provider
 from oxide_components.engine.scope import Scope
@@ -88,6 +93,7 @@ def _declare_with_updates(pool: Part, plan: PlannedPool, declare_servers: _Decla
             RosterProps(
                 **vars(replace(rollout, kubeconfig="")),
                 nodes=plan.nodes,
+                pool_taints=pool_taints([plan.pool]),
                 subnet_id=cast_input(join["subnet_id"]),
                 taken_pools=cast_input(join.get("pools", ())),
             ),

@@ -56,6 +56,11 @@ class PlannedPool:
         return planned_workers(self.join["name"], self.pool, self.join["location"])
 
 
+def pool_taints(pools: Sequence[WorkerPoolConfig]) -> dict[str, list[dict[str, str]]] | None:
+    """Return the value for `RosterProps.pool_taints`."""
+    return {pool.name: [*map(vars, pool.taints)] for pool in pools if pool.taints} or None
+
+
 def planned_workers(
     cluster: pulumi.Input[str], pool: WorkerPoolConfig, location: pulumi.Input[str] = ""
 ) -> list[PlannedNode]:

@@ -14,7 +14,7 @@ from oxide_components.common.facts.hetzner_limits import Architecture
 from oxide_components.common.facts.kubernetes_labels import argument_entries
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.engine.properties import record
-from oxide_components.provider.machine_config.config_diff import documents_by_name, taints_of
+from oxide_components.provider.machine_config.config_diff import documents_by_name, taint_objects
 
 if TYPE_CHECKING:
     from oxide_components.settings.cluster_config import ClusterConfig
@@ -65,10 +65,9 @@ def expected_node(
     config: "ClusterConfig", pool: "WorkerPoolConfig", machine_config: str
 ) -> dict[str, Any]:
     """Return the labels and taints of a pool's new nodes, as a serialized `ExpectedNode`."""
-    taints = taints_of(machine_config)
     return {
         "labels": _labels(config, pool, machine_config),
-        "taints": [{"key": key, "value": value, "effect": effect} for key, value, effect in taints],
+        "taints": taint_objects(machine_config),
     }
 
 

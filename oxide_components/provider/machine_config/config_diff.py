@@ -99,6 +99,12 @@ def reboot_keys(keys: Iterable[str]) -> list[str]:
     return [key for key in keys if _is_below(key, MAIN_SECTIONS) and not _is_below(key, _IMMEDIATE)]
 
 
+def taint_objects(config: str) -> list[dict[str, str]]:
+    """Return `taints_of` as a Node object lists them."""
+    taints = taints_of(config)
+    return [{"key": key, "value": value, "effect": effect} for key, value, effect in taints]
+
+
 def taints_of(config: str) -> list[tuple[str, str, str]]:
     """Return the (key, value, effect) of each taint with which a worker's kubelet registers."""
     kubelet = value_at(documents_by_name(config).get("", {}), "machine.kubelet")

@@ -8,6 +8,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.capacity import Move, shortage_reason
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.common.facts.naming import ROLE_WORKER
+from oxide_components.provider.machine_config.config_diff import taint_objects
 from oxide_components.provider.run_data.handovers import Handovers
 
 from .inputs import NodeInputs
@@ -41,7 +42,7 @@ def _new_workers(api: KubernetesApi, cluster: NodeInputs) -> list[Place]:
     """Return the workers of this run that have not joined yet."""
     registered = {node.name for node in api.list_nodes()}
     return [
-        Place.planned("", node.pool)
+        Place.planned("", node.pool, taints=taint_objects(node.config))
         for node in Handovers.of(cluster).known_wanted().values()
         if node.role == ROLE_WORKER and node.name not in registered
     ]

@@ -22,6 +22,26 @@ from tests.lab.helpers.stacks import TRACEBACK, Stack
 
 _RULE = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}}
 ONE_PER_NODE = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [_RULE]}}
+TAINTED_POOL = """
+taint = {"key": "example.com/db", "effect": "NoSchedule"}
+oxide.WorkerPool("db", {"join": cluster.join, "count": 1, "taints": [taint]})
+"""
+DEPLOYMENT = """
+import pulumi_kubernetes as kubernetes
+
+labels = {"app": "web"}
+container = {"name": "web", "image": "nginx", "resources": {"requests": {"memory": "5Gi"}}}
+kubernetes.apps.v1.Deployment(
+    "web",
+    metadata={"name": "web"},
+    spec={
+        "replicas": pulumi.Config("app").require_int("replicas"),
+        "selector": {"match_labels": labels},
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+    },
+    opts=cluster.kubernetes_options,
+)
+"""
 
 
 def _failed_up(stack: Stack, *texts: str) -> str:
@@ -34,6 +54,10 @@ def _failed_up(stack: Stack, *texts: str) -> str:
 
 def _await_all_pods(stack: Stack) -> None:
     stack.kubectl("rollout", "status", f"deployment/{APPLICATION}", "--timeout=60s")
+
+
+def _drain_as_printed(stack: Stack, error: str) -> None:
+    stack.kubectl(*shlex.split(re.findall("`kubectl (drain [^`]*)`", error)[0]))
 
 
 def _worker_types(stack: Stack) -> list[str]:
@@ -59,7 +83,7 @@ def test_an_unschedulable_replacement_keeps_the_node_until_the_user_drains_it(
         _await_all_pods(stack)
         assert len(stack.consistent_nodes()) == 3
 
-    stack.kubectl(*shlex.split(re.findall("`kubectl (drain [^`]*)`", error)[0]))
+    _drain_as_printed(stack, error)
     stack.up()
     assert stack.consistent_nodes() == ["apart-cp-1", "apart-worker-1"]
     stack.discard()
@@ -99,17 +123,41 @@ def test_room_that_the_pods_cannot_use_keeps_their_node(new_stack: Callable[...,
     stack.up()
     run_large_pods(stack, APPLICATION, 2, "5Gi")
 
-    pool = {"name": "db", "autoscale.max": 1, "taints[0]": "example.com/db=yes:NoSchedule"}
-    settings = {"workers": 0, **{f"workerPools[0].{key}": value for key, value in pool.items()}}
-    with temporary_settings(stack, settings):
-        _failed_up(stack, "The other nodes have no room")
+    for size in ("autoscale.max", "count"):
+        pool = {"name": "db", size: 1, "taints[0]": "example.com/db=yes:NoSchedule"}
+        settings = {f"workerPools[0].{key}": value for key, value in pool.items()}
+        with temporary_settings(stack, {"workers": 0, **settings}):
+            _failed_up(stack, "The other nodes have no room")
+    assert len(stack.consistent_nodes()) == 3
 
-    program.write_text(original)
+    program.write_text(original + TAINTED_POOL)
     (obstacle,) = plan_of(stack)["obstacles"]
     assert obstacle.startswith("The update will stop at its end: The other nodes have no room")
-    _failed_up(stack, "The other nodes have no room")
+    error = _failed_up(stack, "The other nodes have no room")
     _await_all_pods(stack)
-    assert len(stack.consistent_nodes()) == 3
+    assert len(stack.consistent_nodes()) == 4
+
+    _drain_as_printed(stack, error)
+    stack.up()
+    assert stack.consistent_nodes() == ["unusable-cp-1", "unusable-db-1", "unusable-worker-1"]
+    stack.discard()
+
+
+def test_an_application_and_its_cluster_shrink_in_two_updates(new_stack):
+    stack = new_stack("both", controlPlanes=1, workers=2, **{"app:replicas": 2})
+    with (stack.project / "__main__.py").open("a") as program:
+        program.write(DEPLOYMENT)
+    stack.up()
+
+    stack.set("app:replicas", 1)
+    with temporary_settings(stack, {"workers": 1}):
+        _failed_up(stack, "change them in an earlier update")
+    stack.up()
+    stack.set("workers", 1)
+    stack.up()
+
+    _await_all_pods(stack)
+    assert stack.consistent_nodes() == ["both-cp-1", "both-worker-1"]
     stack.discard()
 
 

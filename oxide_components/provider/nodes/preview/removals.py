@@ -11,7 +11,6 @@ from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_info, log_warning
-from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.cluster_access import ClusterAccess
 from oxide_components.provider.hetzner.server_losses import warn_of_losses
@@ -34,9 +33,10 @@ def preview_removals(
     leaving: Collection[str],
     wanted: DrainInputs,
     *,
-    coming: Iterable[PlannedNode] = (),
+    coming: Sequence[Place] = (),
     staying: Iterable[PlannedNode] = (),
     ended_pools: Collection[str] = (),
+    autoscaled: Collection[str] = (),
     later: Sequence[Place] = (),
     after_repairs: bool = False,
 ) -> None:
@@ -44,21 +44,17 @@ def preview_removals(
     Warn about the pods of the `leaving` nodes. Raise if they cannot move or would lose data.
 
     Args:
-        coming: Nodes that are created or restarted before the removal.
+        coming: Workers that are created or restarted before the removal.
         ended_pools: The autoscaled pools that this run removes.
+        autoscaled: The nodes of these pools.
         after_repairs: Whether the other nodes are repaired first, so that a lack of room is only a
             warning.
     """
     urn = recorded.urn
     cluster = recorded.cluster_name
-    _report_servers(recorded, leaving, ended_pools)
+    _report_servers(recorded, {*leaving, *autoscaled})
     change = Change(
-        coming=[
-            Place.planned(node.location if is_known(node.location) else "", node.pool)
-            for node in coming
-            # Count only workers: control planes are tainted.
-            if node.role == naming.ROLE_WORKER
-        ],
+        coming=coming,
         staying=[*staying],
         ended_groups=[naming.node_group(cluster, pool) for pool in ended_pools],
         later=later,
@@ -102,12 +98,12 @@ def quick_placement(
     raise failure
 
 
-def _report_servers(cluster: ClusterAccess, nodes: Collection[str], pools: Collection[str]) -> None:
+def _report_servers(cluster: ClusterAccess, nodes: Collection[str]) -> None:
     servers = Servers(cluster)
     if not (cluster.run.is_update and servers.are_known()):
         return
     for name, server in servers.by_node().items():
-        if name in nodes or server.labels.get(naming.LABEL_POOL) in pools:
+        if name in nodes:
             warn_of_losses(cluster, [server], cluster.urn)
 
 

@@ -214,8 +214,7 @@ def _growing_pools(olds: RosterProps, news: RosterProps) -> list[Place]:
     """Return a `Place` for each pool with new workers, and for each new autoscaled pool."""
     pools = {node.pool for node in new_nodes(olds, news) if node.role == ROLE_WORKER}
     pools |= set(news.autoscaled_pools) - set(olds.autoscaled_pools)
-    taints = news.pool_taints or {}
-    return [Place(labels={}, taints=taints.get(pool, ()), is_planned=True) for pool in pools]
+    return [news.new_place(pool) for pool in pools]
 
 
 def _needs_update(olds: RosterProps, news: RosterProps) -> bool:
@@ -333,7 +332,8 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
         text = f"{node.name} will be removed once the new workers are Ready: drained, {_LAST_STEPS}"
         log_info(news.urn, text)
     leaving = _names([*removed, *superseded])
-    for name in _nodes_of_ended_pools(olds, news):
+    autoscaled = _nodes_of_ended_pools(olds, news)
+    for name in autoscaled:
         log_info(news.urn, f"{name} will be removed with its pool: drained and deleted")
     ended_pools = _ended_pools(olds, news)
     if leaving or ended_pools:
@@ -341,9 +341,10 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
             olds,
             leaving,
             news,
-            coming=[*new_nodes(olds, news), *readmitted],
+            coming=news.new_places([*new_nodes(olds, news), *readmitted]),
             staying=_staying(olds, news),
             ended_pools=ended_pools,
+            autoscaled=autoscaled,
             later=_growing_pools(olds, news),
             # Workers that an earlier run replaced are removed only after the new ones are healthy.
             after_repairs=not ended_pools and leaving.isdisjoint(olds.names),

@@ -1,11 +1,13 @@
 """The properties of the `Roster` resource."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.engine.properties import is_known, record
 from oxide_components.errors import OxideError
@@ -25,7 +27,7 @@ class RosterProps(ChangeInputs):
     """For a joining pool: the workers' subnet, to check that the pool's token can access it."""
     autoscaled_pools: Sequence[str] = ()
     pool_taints: Mapping[str, Sequence[Mapping[str, str]]] | None = None
-    """The taints of the cluster's own pools that have any, by pool."""
+    """The taints of the pools that have any, by pool."""
     empty_pools: Sequence[str] | None = None
     """The pools that a composed cluster declares with a count of 0."""
     superseded: Sequence[PlannedNode] | None = None
@@ -53,6 +55,16 @@ class RosterProps(ChangeInputs):
     def departing(self) -> list[PlannedNode]:
         """The nodes whose removal is planned or begun, and whose servers may still exist."""
         return [*(self.superseded or ()), *(self.leaving or ())]
+
+    def new_place(self, pool: str, location: str = "") -> Place:
+        """Return what is known about a new worker of a pool."""
+        taints = (self.pool_taints or {}).get(pool, ())
+        return Place.planned(location if is_known(location) else "", pool, taints=taints)
+
+    def new_places(self, nodes: Iterable[PlannedNode]) -> list[Place]:
+        """Return a `Place` for each worker. Control planes have a taint, so they do not count."""
+        workers = [node for node in nodes if node.role == ROLE_WORKER]
+        return [self.new_place(node.pool, node.location) for node in workers]
 
     def project(self, timeout: float = LOOKUP_TIMEOUT) -> Project:
         return Project.of(self.run, self.cluster_name, timeout)

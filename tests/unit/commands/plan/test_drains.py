@@ -5,7 +5,9 @@ import pytest
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.commands.plan.drains import drain_obstacles
 from oxide_components.commands.plan.node_steps import NodeStep
+from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.provider.nodes.preview.announcement import Effect
+from oxide_components.provider.nodes.resources.roster_props import RosterProps
 
 WAIT = "The drain of worker-1 will wait for pods in namespace shop: blocked"
 
@@ -46,8 +48,13 @@ class Api(KubernetesApi):
         return "blocked"
 
 
+def roster(taints=()):
+    node = PlannedNode(name="worker-2", role="worker", pool="worker", index=2)
+    return RosterProps(cluster_name="demo", nodes=[node], pool_taints={"worker": taints})
+
+
 def waits(api, *steps):
-    return [line for line in drain_obstacles(api, steps) if "will wait" in line]
+    return [line for line in drain_obstacles(api, steps, [roster()]) if "will wait" in line]
 
 
 @pytest.mark.parametrize("effect", [Effect.REBOOTED, Effect.DELETED])
@@ -80,11 +87,13 @@ def test_two_pdbs_can_block_a_pod_although_both_allow_disruptions():
     assert waits(api, step("worker-1", Effect.REBOOTED)) == [WAIT]
 
 
-def test_a_new_worker_keeps_pods_up_during_a_reboot():
+@pytest.mark.parametrize("taints", [[], [{"key": "db", "effect": "NoSchedule"}]])
+def test_a_new_worker_keeps_pods_up_during_a_reboot_if_it_accepts_them(taints):
     api = Api(node("worker-1"), budgets=())
     reboot = step("worker-1", Effect.REBOOTED)
 
-    (line,) = drain_obstacles(api, [reboot])
+    (line,) = drain_obstacles(api, [reboot], [roster(taints)])
+    lines = drain_obstacles(api, [step("worker-2", Effect.CREATED), reboot], [roster(taints)])
 
     assert line.startswith("Down while their node restarts")
-    assert [*drain_obstacles(api, [step("worker-2", Effect.CREATED), reboot])] == []
+    assert [*lines] == ([line] if taints else [])

@@ -1,5 +1,6 @@
 """A removal stops if its pods find no room on the other nodes, and only then. A node has 8 GiB."""
 
+import json
 import re
 from types import SimpleNamespace
 
@@ -434,10 +435,13 @@ def test_a_replica_that_has_to_wait_for_the_end_of_the_update_stops_nothing(
     assert cluster.clock.now < 5
 
 
-def _halve_memory(cluster, *new_workers):
+def _halve_memory(cluster, *new_workers, taints=()):
+    config = json.dumps({"machine": {"kubelet": {"extraConfig": {"registerWithTaints": taints}}}})
     node = NodeInputs(cluster_name="demo", node_name="2", role="worker", pool="worker")
     for name in new_workers:
-        wanted = WantedNode(name=name, role="worker", pool="b", server_type="", talos_version="")
+        wanted = WantedNode(
+            name=name, role="worker", pool="b", server_type="", talos_version="", config=config
+        )
         Handovers.of(node).record_wanted(wanted)
     old = SimpleNamespace(name="cx33", memory=8, cores=4)
     refuse_smaller_type(cluster.api, node, old, SimpleNamespace(name="cx23", memory=4, cores=2))
@@ -452,6 +456,13 @@ def test_a_node_keeps_its_type_if_its_pods_would_have_no_room(new_cluster, other
         _halve_memory(cluster)
 
     _halve_memory(cluster, "3")
+
+
+def test_a_new_pool_whose_taint_rejects_the_pods_allows_no_smaller_type(new_cluster):
+    cluster = new_cluster(Workload("shop", "22", memory=3), nodes="2")
+
+    with pytest.raises(LeftBehindError, match="2 stays cx33"):
+        _halve_memory(cluster, "3", taints=[RESERVED])
 
 
 @pytest.mark.parametrize(("used", "requested"), [(8, 2), (5, 3)], ids=["at home", "spread out"])
