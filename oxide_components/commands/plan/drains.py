@@ -58,7 +58,7 @@ def _refused_removal(
         return
     # Only the machine config shows whether a `hostPath` is on the node's own disk.
     pods = replace(placement(api, [step.node for step in omitted], change), erased_paths={})
-    if reason := pods.never_reason() or pods.no_room_reason(pods.shortage_reason(api)):
+    if reason := pods.never_reason() or pods.no_room_reason(api):
         yield f"The update will stop at its end: {publishable(reason)}"
 
 

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from functools import partial
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
@@ -153,11 +154,12 @@ class Placement:
     """Those of `nodes` whose pods are down already."""
     can_grow: bool = False
     """Whether the cluster autoscaler can add a node."""
-    gets_room_later: bool = False
-    """
-    Whether pods have to wait for room that comes after the removal: new workers whose taints they
-    tolerate, or control planes that become schedulable because the last workers are gone.
-    """
+    opens_control_planes: bool = False
+    """Whether the control planes become schedulable afterwards, because the last workers go."""
+    later: Sequence[Place] = ()
+    """Workers and autoscaled pools that the run creates after the removal."""
+    affinity: Mapping[Claim, Terms] = field(default_factory=dict)
+    """The node affinity of each PVC's volume."""
 
     def pods(self, answer: Answer) -> list[Verdict]:
         return [verdict for verdict in self.verdicts if verdict.answer is answer]
@@ -233,13 +235,27 @@ class Placement:
         running = [verdict for verdict in self.verdicts if verdict.node not in self.broken]
         return [verdict.move for verdict in running if verdict.move]
 
-    def shortage_reason(self, api: KubernetesApi) -> str | None:
-        """Name the pods for which the other nodes certainly lack CPU or memory."""
-        return shortage_reason(api, [move for move in self.moves if move.nodes])
+    def can_wait(self, pod: Pod) -> bool:
+        """Return whether the room that comes after the removal may accept the pod."""
+        constraints = _constraints(pod, self.affinity)
+        return self.opens_control_planes or any(
+            place.is_tolerated_by(pod) and _fits(constraints, place) for place in self.later
+        )
 
-    def no_room_reason(self, shortage: str | None) -> str | None:
-        """Return an error message if the result of `shortage_reason` forbids the removal."""
-        if self.gets_room_later or not shortage:
+    def delay_reason(self, api: KubernetesApi) -> str | None:
+        """Name the pods that lack room until the run has added some."""
+        moves = [move for move in self.moves if move.nodes]
+        has_waiting_pod = any(self.can_wait(move.pod) for move in moves)
+        return shortage_reason(api, moves) if has_waiting_pod else None
+
+    def shortage_reason(self, api: KubernetesApi) -> str | None:
+        """Name the pods that cannot wait, and for which the other nodes certainly lack room."""
+        moves = [move for move in self.moves if move.nodes and not self.can_wait(move.pod)]
+        return shortage_reason(api, moves)
+
+    def no_room_reason(self, api: KubernetesApi) -> str | None:
+        """Return an error message if a lack of CPU or memory forbids the removal."""
+        if not (shortage := self.shortage_reason(api)):
             return None
         return (
             f"The other nodes have no room for the pods of {listed(self.nodes)}: {shortage}. "
@@ -365,7 +381,6 @@ def placement(
     affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
 
     verdicts = []
-    recreated: list[Pod] = []
     lone_pods = []
     erased: dict[Claim, str] = {}
     erased_paths: dict[str, str] = {}
@@ -373,7 +388,6 @@ def placement(
     for name, place in gone.items():
         pods = pods_on(api, name)
         moving = [*filter(_has_to_move, pods)]
-        recreated += filter(has_controller, moving)
         if not comes_back:
             disk = LocalDisk(place=place, node=nodes.get(name), config_of=change.config_of)
             erased |= dict.fromkeys(disk.claims(pods, volumes, existing), name)
@@ -396,7 +410,6 @@ def placement(
     has_other_workers = any(map(_is_fixed_worker, existing))
     removes_last_workers = any(map(_is_fixed_worker, gone.values())) and not has_other_workers
     opens_control_planes = removes_last_workers and any(map(_is_closed_control_plane, existing))
-    has_later_place = any(all(map(place.is_tolerated_by, recreated)) for place in change.later)
     return Placement(
         verdicts=verdicts,
         lone_pods=lone_pods,
@@ -420,7 +433,9 @@ def placement(
         nodes=[*gone],
         broken={name for name in gone if _is_broken(nodes.get(name))},
         can_grow=bool(growing),
-        gets_room_later=opens_control_planes or has_later_place,
+        opens_control_planes=opens_control_planes,
+        later=change.later,
+        affinity=affinity,
     )
 
 
@@ -468,7 +483,7 @@ def refuse_left_behind(
     """
     try:
         pod_placement = wait_for_removal(api, names, change, urn)
-        shortage = pod_placement.shortage_reason(api)
+        reason = pod_placement.no_room_reason(api)
     except LeftBehindError as error:
         raise LeftBehindError(f"{error}. Nothing was touched") from None
     except ApiUnavailableError as silent:
@@ -476,7 +491,7 @@ def refuse_left_behind(
             f"Cannot check with the Kubernetes API whether the pods of {listed(sorted(names))} "
             f"can be rescheduled: {silent}. Nothing was touched; run `pulumi up` again"
         ) from None
-    if reason := pod_placement.no_room_reason(shortage):
+    if reason:
         raise LeftBehindError(f"{reason}. Nothing was touched")
 
 
@@ -495,15 +510,8 @@ def _verdict(
     could create. It is not certain that the autoscaler creates a node, so `scalable` is used only
     if the pod fits no node in `others`. `growing` are those of `scalable` whose group is not full.
     """
-    constraints = [
-        (f"PVC {claim[1]}", affinity[claim]) for claim in sorted(claims_of(pod) & affinity.keys())
-    ]
-    if terms := selector_terms(pod):
-        constraints.append(("it", terms))
-
-    def fits(place: Place) -> bool:
-        return all(place.suits(terms) for _, terms in constraints)
-
+    constraints = _constraints(pod, affinity)
+    fits = partial(_fits, constraints)
     tolerated = [place for place in others if place.is_tolerated_by(pod)]
     move = _move(pod, [place for place in [*tolerated, *growing] if fits(place)])
     verdict = Verdict(
@@ -525,6 +533,20 @@ def _verdict(
     ] or constraints
     needs = ", ".join(f"{subject} needs {terms_text(terms)}" for subject, terms in unmet)
     return replace(verdict, answer=Answer.NEVER, needs="" if any(map(fits, places)) else needs)
+
+
+def _constraints(pod: Pod, affinity: Mapping[Claim, Terms]) -> list[tuple[str, Terms]]:
+    """Return what the pod and its volumes require of a node, each with a subject for messages."""
+    constraints = [
+        (f"PVC {claim[1]}", affinity[claim]) for claim in sorted(claims_of(pod) & affinity.keys())
+    ]
+    if terms := selector_terms(pod):
+        constraints.append(("it", terms))
+    return constraints
+
+
+def _fits(constraints: Iterable[tuple[str, Terms]], place: Place) -> bool:
+    return all(place.suits(terms) for _, terms in constraints)
 
 
 def _move(pod: Pod, places: Sequence[Place]) -> Move | None:

@@ -166,7 +166,9 @@ class RoomWatch:
         return [
             pod
             for pod in active_pods(self._api)
-            if controller_of(pod) and is_evictable(pod) and not is_expendable(pod)
+            if controller_of(pod)
+            and is_evictable(pod)
+            and not (is_expendable(pod) or self._prediction.can_wait(pod))
         ]
 
     def _error(self, reason: str) -> NoRoomError:

@@ -24,7 +24,7 @@ _RULE = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels
 ONE_PER_NODE = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [_RULE]}}
 TAINTED_POOL = """
 taint = {"key": "example.com/db", "effect": "NoSchedule"}
-oxide.WorkerPool("db", {"join": cluster.join, "count": 1, "taints": [taint]})
+oxide.WorkerPool("cache", {"join": cluster.join, "count": 1, "taints": [taint]})
 """
 DEPLOYMENT = """
 import pulumi_kubernetes as kubernetes
@@ -139,7 +139,7 @@ def test_room_that_the_pods_cannot_use_keeps_their_node(new_stack: Callable[...,
 
     _drain_as_printed(stack, error)
     stack.up()
-    assert stack.consistent_nodes() == ["unusable-cp-1", "unusable-db-1", "unusable-worker-1"]
+    assert stack.consistent_nodes() == ["unusable-cache-1", "unusable-cp-1", "unusable-worker-1"]
     stack.discard()
 
 

@@ -37,7 +37,7 @@ class ClusterNode:
     def drain_for_good(self, placement: Placement, change: Change) -> bool:
         """Like `drain`, but put the node back in service and raise if its pods find no room."""
         node = self.api.node(self.name)
-        if node is None or placement.broken or placement.gets_room_later:
+        if node is None or placement.broken or placement.opens_control_planes:
             return self.drain(placement)
         watch = RoomWatch(self.api, self.cluster, node, change, placement)
         try:

@@ -61,7 +61,8 @@ def preview_removals(
     )
     try:
         api, pod_placement = quick_placement(recorded, leaving, change)
-        shortage = pod_placement.shortage_reason(api)
+        no_room = pod_placement.no_room_reason(api)
+        delay = pod_placement.delay_reason(api)
     except OxideError as error:
         log_info(
             urn,
@@ -69,7 +70,7 @@ def preview_removals(
             "this check before it removes a node",
         )
     else:
-        _report(urn, pod_placement, shortage, after_repairs=after_repairs)
+        _report(urn, pod_placement, no_room, delay, after_repairs=after_repairs)
         warn_of_conditions(api, wanted)
 
 
@@ -108,10 +109,14 @@ def _report_servers(cluster: ClusterAccess, nodes: Collection[str]) -> None:
 
 
 def _report(
-    urn: str | None, pod_placement: Placement, shortage: str | None, *, after_repairs: bool
+    urn: str | None,
+    pod_placement: Placement,
+    no_room: str | None,
+    delay: str | None,
+    *,
+    after_repairs: bool,
 ) -> None:
-    reason = pod_placement.never_reason() or pod_placement.not_now_reason()
-    if reason := reason or pod_placement.no_room_reason(shortage):
+    if reason := pod_placement.never_reason() or pod_placement.not_now_reason() or no_room:
         # Only warn if the replacement workers may not exist yet. Data loss is always an error.
         if pod_placement.local_data or not after_repairs:
             raise LeftBehindError(reason)
@@ -122,8 +127,8 @@ def _report(
             f"No other node accepts {listed(pod_placement.staying)} yet. These pods will stop when their "
             "nodes are removed, without a drain and regardless of PDBs",
         )
-    elif shortage:
-        log_warning(urn, f"Some pods stay Pending until the update has added room: {shortage}")
+    elif delay:
+        log_warning(urn, f"Some pods stay Pending until the update has added room: {delay}")
     if pod_placement.maybe_local:
         log_warning(urn, maybe_local_warning(pod_placement.maybe_local))
     if pod_placement.claims:

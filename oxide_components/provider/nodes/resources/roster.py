@@ -211,10 +211,9 @@ def nodes_to_remove(
 
 
 def _growing_pools(olds: RosterProps, news: RosterProps) -> list[Place]:
-    """Return a `Place` for each pool with new workers, and for each new autoscaled pool."""
-    pools = {node.pool for node in new_nodes(olds, news) if node.role == ROLE_WORKER}
-    pools |= set(news.autoscaled_pools) - set(olds.autoscaled_pools)
-    return [news.new_place(pool) for pool in pools]
+    """Return a `Place` for each new worker, and for each new autoscaled pool."""
+    pools = set(news.autoscaled_pools) - set(olds.autoscaled_pools)
+    return [*news.new_places(new_nodes(olds, news)), *map(news.new_place, pools)]
 
 
 def _needs_update(olds: RosterProps, news: RosterProps) -> bool:

@@ -49,6 +49,7 @@ class Workload:
     prefers_last_node: bool = False
     memory: int = 0
     """The request of each replica, in GiB."""
+    tolerations: list = field(default_factory=list)
 
 
 @dataclass(eq=False)
@@ -152,7 +153,7 @@ class Controller:
             "ownerReferences": [{"kind": workload.kind, "controller": True, "uid": workload.name}],
         }
         container = {"resources": {"requests": {"memory": f"{workload.memory}Gi"}}}
-        spec = {"nodeName": "", "containers": [container]}
+        spec = {"nodeName": "", "containers": [container], "tolerations": workload.tolerations}
         if workload.scheduling == "pinned":
             spec["nodeSelector"] = {HOST: workload.nodes[index]}
         conditions = [{"type": "PodScheduled", "status": "False"}]

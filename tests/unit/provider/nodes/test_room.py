@@ -25,6 +25,7 @@ from oxide_components.provider.nodes.rescheduling import (
     PLACE_TIMEOUT,
     Change,
     LeftBehindError,
+    placement,
     refuse_left_behind,
     wait_for_removal,
 )
@@ -92,6 +93,12 @@ def _at(cluster, second, action):
             action()
 
     cluster.before_request = act
+
+
+def _cordon_with_taint(cluster, name):
+    cluster.api.set_unschedulable(name, True)
+    taint = {"key": UNSCHEDULABLE, "effect": "NoSchedule", "timeAdded": cluster.timestamp()}
+    cluster.nodes[name]["spec"]["taints"] = [taint]
 
 
 def _requests(**requests):
@@ -232,9 +239,7 @@ def test_a_preempted_pod_stops_the_removal(new_cluster):
 
 def test_the_run_after_a_kill_does_not_take_oxides_evictions_for_consent(new_cluster):
     cluster = new_cluster(FULL, Workload("shop", "2", memory=4))
-    cluster.api.set_unschedulable("2", True)
-    taint = {"key": UNSCHEDULABLE, "effect": "NoSchedule", "timeAdded": cluster.timestamp()}
-    cluster.nodes["2"]["spec"]["taints"] = [taint]
+    _cordon_with_taint(cluster, "2")
     drain(cluster.api, "2", 60, None)
     cluster.sleep(300)
 
@@ -332,9 +337,7 @@ def test_workers_that_are_created_first_may_have_room(new_cluster):
 
 @pytest.mark.parametrize("taints", [[], [RESERVED]])
 def test_workers_that_are_created_afterwards_may_have_room(new_cluster, taints):
-    cluster = new_cluster(FULL, SHOP)
-    for pod in _pods(cluster, "shop"):
-        pod["spec"]["tolerations"] = taints
+    cluster = new_cluster(FULL, Workload("shop", "22", memory=2, tolerations=taints))
 
     _remove(cluster, later=[Place(labels={}, taints=taints)])
 
@@ -344,6 +347,43 @@ def test_workers_that_are_created_afterwards_may_have_room(new_cluster, taints):
 def test_a_new_pool_whose_taint_rejects_the_pods_has_no_room(new_cluster):
     with pytest.raises(LeftBehindError, match="requested by pod default/shop-1"):
         _check(new_cluster(FULL, SHOP), later=[Place(labels={}, taints=[RESERVED])])
+
+
+def test_a_new_pool_that_the_pods_do_not_select_has_no_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    for pod in _pods(cluster, "shop"):
+        pod["spec"]["nodeSelector"] = WORKER
+
+    with pytest.raises(LeftBehindError, match="requested by pod default/shop-1"):
+        _check(cluster, later=[Place.planned("", "db")])
+
+
+def test_a_pod_that_fits_elsewhere_need_not_tolerate_the_new_pool(new_cluster):
+    shop = Workload("shop", "22", memory=3, tolerations=[RESERVED])
+    cluster = new_cluster(FULL, shop, Workload("dns", "2", memory=1))
+    later = [Place.planned("", "db", taints=[RESERVED])]
+
+    assert "shop-1" in placement(cluster.api, "2", Change(later=later)).delay_reason(cluster.api)
+    _remove(cluster, later=later)
+
+    assert (_nodes(cluster, "dns"), _nodes(cluster, "shop")) == (["1"], ["", ""])
+
+
+def test_a_pod_that_cannot_use_the_new_pool_is_still_watched(new_cluster):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread"))
+
+    with pytest.raises(NoRoomError):
+        _remove(cluster, later=[Place.planned("", "db", taints=[RESERVED])])
+
+
+def test_the_waiting_pods_of_an_earlier_node_do_not_stop_the_next(new_cluster):
+    shop = Workload("shop", "3", memory=3, tolerations=[RESERVED])
+    cluster = new_cluster(FULL, shop, Workload("dns", "2", memory=1), nodes="123")
+    _cordon_with_taint(cluster, "2")
+
+    _remove(cluster, "32", later=[Place.planned("", "db", taints=[RESERVED])])
+
+    assert (_nodes(cluster, "dns"), _nodes(cluster, "shop")) == (["1"], [""])
 
 
 def test_the_last_worker_is_removed_without_room(new_cluster):
