@@ -53,13 +53,14 @@ def _placement(api: KubernetesApi, step: NodeStep, change: Change) -> Placement:
 def _refused_removal(
     api: KubernetesApi, omitted: Sequence[NodeStep], change: Change
 ) -> Iterator[str]:
-    """Yield why the update will keep the nodes of a deleted pool. A deleted cluster keeps none."""
+    """Yield why the update may keep the nodes of a deleted pool. A deleted cluster keeps none."""
     if {step.role for step in omitted} != {ROLE_WORKER}:
         return
-    # Only the machine config shows whether a `hostPath` is on the node's own disk.
-    pods = replace(placement(api, [step.node for step in omitted], change), erased_paths={})
+    pods = placement(api, [step.node for step in omitted], change)
+    # Only the machine config shows whether a local path is on the node's own disk.
+    pods = replace(pods, erased={}, erased_paths={})
     if reason := pods.never_reason() or pods.no_room_reason(api):
-        yield f"The update will stop at its end: {publishable(reason)}"
+        yield f"The update stops at its end, unless its other changes make room: {publishable(reason)}"
 
 
 def _blocked_drains(

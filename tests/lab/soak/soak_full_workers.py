@@ -132,7 +132,7 @@ def test_room_that_the_pods_cannot_use_keeps_their_node(new_stack: Callable[...,
 
     program.write_text(original + TAINTED_POOL)
     (obstacle,) = plan_of(stack)["obstacles"]
-    assert obstacle.startswith("The update will stop at its end: The other nodes have no room")
+    assert "unless its other changes make room: The other nodes have no room" in obstacle
     error = _failed_up(stack, "The other nodes have no room")
     _await_all_pods(stack)
     assert len(stack.consistent_nodes()) == 4

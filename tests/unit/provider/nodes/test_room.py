@@ -8,7 +8,7 @@ import pytest
 
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
 from oxide_components.clients.kubernetes.objects import UNSCHEDULABLE
-from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.clients.kubernetes.scheduling import HOST, Place
 from oxide_components.commands.plan.drains import drain_obstacles
 from oxide_components.commands.plan.node_steps import OMITTED, NodeStep
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
@@ -413,10 +413,25 @@ def test_the_plan_says_if_a_deleted_pools_pods_have_no_room(new_cluster):
     cluster = new_cluster(FULL, SHOP)
     (obstacle,) = obstacles("worker")
 
-    assert obstacle.startswith("The update will stop at its end: The other nodes have no room")
+    assert "unless its other changes make room: The other nodes have no room" in obstacle
     assert obstacles("worker", "control-plane") == []
     cluster.add_node("3", WORKER)
     assert obstacles("worker") == []
+
+
+def test_the_plan_does_not_advise_deleting_a_pvc_that_may_be_on_a_hetzner_volume(new_cluster):
+    cluster = new_cluster()
+    terms = [{"matchExpressions": [{"key": HOST, "operator": "In", "values": ["2"]}]}]
+    spec = {
+        "claimRef": {"namespace": "default", "name": "db"},
+        "hostPath": {"path": "/var/mnt/data/db"},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": terms}},
+    }
+    volume = {"metadata": {"name": "db"}, "spec": spec, "status": {"phase": "Bound"}}
+    cluster.add("/api/v1/persistentvolumes", volume)
+    step = NodeStep("demo", "2", "worker", OMITTED, Effect.DELETED)
+
+    assert [*drain_obstacles(cluster.api, [step])] == []
 
 
 def test_control_planes_that_run_all_pods_are_not_removed_without_room(new_cluster):
