@@ -221,6 +221,8 @@ def _ambiguous_balancers(
         f"delete {balancer.id}`)"
         for balancer in balancers
         if is_shared
+        # `CloudCleanup` only detaches a protected one.
+        and not is_protected(balancer)
         and props.is_of_service(balancer, ())
         and not any(target.server for target in balancer.targets or ())
         and not is_test_balancer(balancer, props.cluster_name, props.network_id)

@@ -135,6 +135,18 @@ def test_a_load_balancer_without_targets_stops_a_destroy_beside_another_tools_se
     assert len(cloud.load_balancers.get_all()) == (0 if is_ours else 1)
 
 
+def test_a_protected_load_balancer_without_targets_is_kept_and_stops_nothing(cloud, network):
+    gateway = new_server(cloud, "nat", labels={})
+    wait_for_actions(gateway.attach_to_network(network, ip="10.0.2.5"))
+    balancer = _service_balancer(cloud, network, "idle", "10.0.1.6")
+    wait_for_actions(balancer.change_protection(delete=True))
+
+    DictLifeCycle(DestroyGuardLifeCycle()).delete("demo", _props(network))
+    DictLifeCycle(CloudCleanupLifeCycle()).delete("demo", _props(network))
+
+    assert [kept.private_net for kept in cloud.load_balancers.get_all()] == [[]]
+
+
 @pytest.mark.parametrize("neighbour", ["none", "other network", "Oxide"])
 def test_a_load_balancer_without_targets_is_deleted_if_no_other_tool_can_own_it(
     cloud, network, neighbour
