@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
+from oxide_components.common.facts.naming import POOL_NODE_LABEL
 from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.autoscaler_stand_in import autoscaler
 from tests.lab.helpers.availability import (
@@ -140,6 +141,26 @@ def test_room_that_the_pods_cannot_use_keeps_their_node(new_stack: Callable[...,
     _drain_as_printed(stack, error)
     stack.up()
     assert stack.consistent_nodes() == ["unusable-cache-1", "unusable-cp-1", "unusable-worker-1"]
+    stack.discard()
+
+
+def test_only_pods_that_can_use_a_new_pool_wait_for_it(new_stack):
+    stack = new_stack("waiting", controlPlanes=1, workers=2)
+    enable_addons(stack, "cloudController")
+    stack.up()
+    run_large_pods(stack, APPLICATION, 2, "5Gi", nodeSelector={POOL_NODE_LABEL: "worker"})
+    stack.set_all({"workers": 1, "workerPools[0].name": "db", "workerPools[0].autoscale.max": 1})
+    _failed_up(stack, "The other nodes have no room")
+
+    stack.kubectl("delete", "deployment", APPLICATION, "--cascade=foreground")
+    run_large_pods(stack, APPLICATION, 2, "5Gi", tolerations=[{"key": "db", "operator": "Exists"}])
+    run_large_pods(stack, "small", 2, "1Mi")
+    stack.set("workerPools[0].taints[0]", "db=yes:NoSchedule")
+    assert "stay Pending until the update has added room" in stack.ok("up", "--yes").text
+
+    with autoscaler(stack):
+        _await_all_pods(stack)
+    stack.kubectl("rollout", "status", "deployment/small", "--timeout=60s")
     stack.discard()
 
 
