@@ -61,6 +61,7 @@ socket.getaddrinfo = _resolve_loopback_only
 
 
 SLOWEST_FILES = """
+    test_plan_agreement soak_unreachable_cluster soak_verify
     soak_acceptance soak_rollouts soak_killed_talos_upgrade soak_killed_engine test_upgrades
     test_node_removal test_restore test_manual_changes test_day_two test_autoscaler test_addons
     test_languages test_quick_start test_released_clusters test_joined_pools test_composed_cluster
