@@ -316,12 +316,12 @@ def test_conflicts_fail_the_preview_and_its_commands_resolve_them(stack: Stack) 
     stack.kubectl("-n", "kube-system", "create", "deployment", "metrics-server", "--image=own")
     enable_addons(stack, "metricsServer")
     first = "addons.csi.values.storageClasses[0]"
-    stack.set_all({f"{first}.name": "hcloud-volumes", f"{first}.reclaimPolicy": "Retain"})
+    stack.set_all({f"{first}.name": "hcloud-volumes", f"{first}.reclaimPolicy": "Delete"})
     stack.set(f"{first}.defaultStorageClass", "true")
     dropped = stack.run("preview")
     assert dropped.code != 0
     (entry, *_) = re.findall(r"add (\{.*\}) to the list", dropped.text)
-    classes = [{"name": "hcloud-volumes", "reclaimPolicy": "Retain", "defaultStorageClass": True}]
+    classes = [{"name": "hcloud-volumes", "reclaimPolicy": "Delete", "defaultStorageClass": True}]
     settings = {
         **ADDON_SETTINGS["csi"],
         "values": {"storageClasses": [*classes, json.loads(entry)]},
@@ -342,7 +342,7 @@ def test_conflicts_fail_the_preview_and_its_commands_resolve_them(stack: Stack) 
         storage_class["metadata"]["name"]: storage_class["reclaimPolicy"]
         for storage_class in objects(stack, "storageclasses")
     }
-    assert policies == {"hcloud-volumes": "Retain", "hcloud-volumes-encrypted": "Delete"}
+    assert policies == {"hcloud-volumes": "Delete", "hcloud-volumes-encrypted": "Retain"}
     assert "metrics-server" in stack.helm("list", "--namespace", "kube-system", "--short")
 
 

@@ -14,7 +14,7 @@ from hcloud.servers import BoundServer
 
 from lab import vpn
 from tests.lab.helpers import matrix, matrix_checks
-from tests.lab.helpers.addons import deploy_web, enable_addons
+from tests.lab.helpers.addons import deploy_web, enable_addons, save_passphrase
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.hetzner_project import clients_by_kind
 from tests.lab.helpers.matrix import Row
@@ -83,6 +83,7 @@ def test_a_setting_combination_deploys_has_no_diff_and_is_destroyed(row: Row, st
     if volume and row["deleteVolumes"] != "yes":
         kept = {f"volume {disk.id} {disk.name}" for disk in stack.cloud.volumes.get_all()} - before
         assert kept
+        save_passphrase(stack)
     for gateway in gateways:
         gateway.delete()
     seconds["destroy"] = _timed(stack.destroy)

@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 from tests.lab.helpers.node_lab import eventually
-from tests.lab.helpers.stacks import Stack
+from tests.lab.helpers.stacks import Stack, run_shell
 
 ADDON_SETTINGS: dict[str, Any] = {
     "cloudController": {"chart": "./lab/charts/hcloud-cloud-controller-manager"},
@@ -65,6 +65,12 @@ def deploy_web(stack: Stack, *, balancer: bool = True, volume: bool = True) -> N
             "the volume is attached",
             lambda: [disk for disk in stack.cloud.volumes.get_all() if disk.server],
         )
+
+
+def save_passphrase(stack: Stack) -> None:
+    """Allow a destroy that keeps encrypted volumes."""
+    process = run_shell(stack.lab, stack.project, "bin/oxide secrets --volumes")
+    assert process.returncode == 0, process.stdout
 
 
 def database(name: str) -> list[dict[str, Any]]:

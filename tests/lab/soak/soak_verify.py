@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterator
 import pyrage
 import pytest
 
-from tests.lab.helpers.addons import deploy_web, enable_addons
+from tests.lab.helpers.addons import deploy_web, enable_addons, save_passphrase
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.rotation import GENERATION_SETTING, refresh_credentials
-from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
+from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.verify_command import (
     COMMAND,
     Results,
@@ -145,7 +145,7 @@ def test_a_backup_from_before_a_rotation_fails(stack: Stack, storage: ObjectStor
 def test_after_a_kill_a_destroy_keeps_only_the_users_volume(stack: Stack) -> None:
     deploy_web(stack, balancer=False)
     users = _billed(stack)
-    assert run_shell(stack.lab, stack.project, "bin/oxide secrets --volumes").returncode == 0
+    save_passphrase(stack)
     _end_while_billed(stack, signal.SIGKILL)
 
     stack.destroy()
