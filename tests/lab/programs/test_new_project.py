@@ -20,7 +20,7 @@ from oxide_components.commands.manual import contents, look_up, pages
 from oxide_components.commands.new.config_paths import set_path
 from oxide_components.commands.new.stack_file import COMMENTS
 from oxide_components.engine.oxide_version import VERSION
-from tests.lab.helpers.addons import deploy_web
+from tests.lab.helpers.addons import deploy_web, save_passphrase
 from tests.lab.helpers.node_events import of_stack
 from tests.lab.helpers.packages import copied_package, git, git_repository, uv
 from tests.lab.helpers.quick_start import (
@@ -359,6 +359,7 @@ def test_an_updated_project_changes_only_its_provider(project: Stack) -> None:
 def test_a_destroy_also_deletes_the_load_balancers_of_services(
     project: Stack, tmp_path: Path
 ) -> None:
+    save_passphrase(project)
     _fresh_clone(project, tmp_path).destroy()
 
     assert project.cloud.servers.get_all(label_selector="cluster=prod") == []
