@@ -335,7 +335,7 @@ def test_conflicts_fail_the_preview_and_its_commands_resolve_them(stack: Stack) 
     refused = stack.run("preview")
 
     assert refused.code != 0
-    for setting in ("metricsServer", "csi.values.storageClasses"):
+    for setting in ("metricsServer", "csi"):
         run_printed_command(stack, refused.text.partition(f"oxide:addons.{setting}: ")[2])
     stack.up()
     policies = {
