@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.kubernetes.capacity import Move
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
@@ -144,7 +145,12 @@ def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
 
 @pytest.fixture
 def full_nodes(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rescheduling, "shortage_reason", lambda *_: "too little is free")
+    def shortage_reason(_api, moves):
+        return "too little is free" if moves else None
+
+    pod = {"metadata": {"name": "web", "namespace": "default"}, "spec": {}}
+    monkeypatch.setattr(rescheduling.Placement, "moves", [Move(pod, frozenset({"demo-worker-1"}))])
+    monkeypatch.setattr(rescheduling, "shortage_reason", shortage_reason)
 
 
 @pytest.mark.usefixtures("full_nodes")
