@@ -423,7 +423,8 @@ def test_a_dead_cluster_is_destroyed(stack):
 
 def test_a_stack_that_has_adopted_an_object_keeps_it(single):
     with _keeping_applications(single):
-        assert {operation for operation, _ in single.planned()} == {"update"}
+        others = [step for step in single.planned() if step[0] != "update"]
+        assert others == [("create", "oxide:index:ExistingClasses")]
         _assert_deploys(single, "current")
 
 
