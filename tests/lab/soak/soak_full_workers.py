@@ -133,7 +133,10 @@ def test_room_that_the_pods_cannot_use_keeps_their_node(new_stack: Callable[...,
 
     program.write_text(original + TAINTED_POOL)
     (obstacle,) = plan_of(stack)["obstacles"]
-    assert "unless its other changes make room: The other nodes have no room" in obstacle
+    assert obstacle.startswith(
+        "The update stops at its end, unless its other changes make room: "
+        "The other nodes have no room"
+    )
     error = _failed_up(stack, "The other nodes have no room")
     _await_all_pods(stack)
     assert len(stack.consistent_nodes()) == 4

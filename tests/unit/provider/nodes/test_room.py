@@ -413,7 +413,10 @@ def test_the_plan_says_if_a_deleted_pools_pods_have_no_room(new_cluster):
     cluster = new_cluster(FULL, SHOP)
     (obstacle,) = obstacles("worker")
 
-    assert "unless its other changes make room: The other nodes have no room" in obstacle
+    assert obstacle.startswith(
+        "The update stops at its end, unless its other changes make room: "
+        "The other nodes have no room"
+    )
     assert obstacles("worker", "control-plane") == []
     cluster.add_node("3", WORKER)
     assert obstacles("worker") == []
