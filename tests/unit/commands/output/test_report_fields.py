@@ -72,8 +72,9 @@ def test_the_reason_why_drains_were_not_checked_is_masked(store):
         raise OSError("denied for zqsecret")
 
     store.before_request = fail
+    preview = read((FOLDER / "together.json").read_text())
 
-    (obstacle,) = plan_command._drain_problems({"demo": store.client()}, [REBOOT])
+    (obstacle,) = plan_command._drain_problems({"demo": store.client()}, [REBOOT], preview)
 
     assert "denied for [secret]" in obstacle
 
