@@ -34,7 +34,7 @@ GO = GOFLAGS="$(GO_FLAGS)" CGO_ENABLED=0 GOWORK=off go
 LOWEST ?= .lab/lowest
 UPGRADE ?= --upgrade
 # For every system and every supported Python, and without the address of the package index.
-LOCK := $(PYTHON) -m uv pip compile pyproject.toml --quiet --universal --python-version 3.11 \
+LOCK := $(PYTHON) -m uv pip compile pyproject.toml --quiet --universal --python-version 3.15 \
   --no-annotate --custom-compile-command "make lock" $(UPGRADE)
 
 # Each run of Pulumi starts four Python processes: without compiled modules they take five times as long.

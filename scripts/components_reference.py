@@ -9,12 +9,12 @@ The docstring below a field describes it. A sentence that begins with `Default:`
 import ast
 import inspect
 import re
-import sys
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, is_dataclass, replace
 from itertools import pairwise
 from pathlib import Path
+from types import get_original_bases
 from typing import Any, is_typeddict
 
 import pulumi
@@ -102,9 +102,7 @@ def argument_types(component: type) -> list[type]:
 
 def fields(kind: type) -> list[Field]:
     """Return the fields of a TypedDict or a dataclass, including the inherited ones."""
-    # Before Python 3.12, a TypedDict does not record its bases.
-    names = vars(sys.modules[kind.__module__])
-    bases = (names.get(ast.unparse(base)) for base in _definition(kind).bases)
+    bases = get_original_bases(kind)
     by_name = {field.name: field for base in filter(_has_fields, bases) for field in fields(base)}
     for node, meaning in _annotated(kind):
         name = ast.unparse(node.target)

@@ -3,7 +3,7 @@ Rewrites the exported state of a stack with standalone components for a composed
 
     python3 migrate_standalone.py standalone.json composed.json
 
-It needs only Python 3.11, reads no secret, and changes neither the stack nor the first file.
+It needs only Python 3.15, reads no secret, and changes neither the stack nor the first file.
 Oxide's CHANGELOG.md has all steps.
 """
 

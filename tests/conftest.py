@@ -10,7 +10,7 @@ from oxide_components.common.facts import versions
 from tests.support.fakes.pulumi.dict_life_cycle import new_run
 from tests.support.recording import shared_loop
 
-# An Output needs an event loop, which Python 3.14 and newer do not create on demand.
+# An Output needs an event loop, which Python does not create on demand.
 shared_loop()
 
 

@@ -19,7 +19,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: "3.15"
       - name: Check the tag and the URLs
         run: |
           if ! grep -Fqx "VERSION: Final = \"${GITHUB_REF_NAME#v}\"" oxide_components/engine/oxide_version.py; then

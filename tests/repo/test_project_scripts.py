@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,10 @@ from tests.support import ROOT
 TEMPLATE = ROOT / "template"
 
 WITH_OXIDE = 'case $2 in -m) echo "${0%/bin/*}" "$3" "$4" ;; esac'
-WITHOUT_OXIDE = '[ -z "$3" ]'
-TOO_OLD = "exit 2"
+WITHOUT_OXIDE = '[ "$3" != "import oxide_components" ]'
+TOO_OLD = (
+    f'exec "{sys.executable}" -I -S -c "import sys; sys.version_info = (3, 14); $3"'
+)
 VIRTUALENVS = ("my project/.venv", "my project/env", "active", "chosen", "of uv", "of poetry")
 
 
@@ -112,7 +115,7 @@ def test_several_projects_can_share_the_plugins_script(project: Path) -> None:
         (
             {"virtualenv": ".venv"},
             TOO_OLD,
-            "delete {}/.venv, put Python 3.11 or newer first on PATH, and ",
+            "delete {}/.venv, put Python 3.15 or newer first on PATH, and ",
         ),
         ({}, WITHOUT_OXIDE, "activate the environment that has it, or "),
     ],

@@ -19,6 +19,7 @@ def add_ci_files(project: Path, stack: str) -> None:
     values = {
         "@PULUMI@": tools.PULUMI_VERSION,
         "@UV@": tools.UV_VERSION,
+        "@PYTHON@": str(tools.OLDEST_PYTHON),
         "@TALOS@": versions.DEFAULT_TALOS_VERSION,
         '"@STACK@"': json.dumps(stack),
     }

@@ -9,6 +9,8 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from oxide_components.common.facts.tools import OLDEST_PYTHON
+from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.redaction import without_credentials
@@ -26,6 +28,7 @@ UV_PAGE: Final = "https://docs.astral.sh/uv/"
 _NAME: Final = "oxide-components"
 _CONSTRAINTS: Final = "oxide-constraints.txt"
 _OXIDE_LINE: Final = re.compile(r"^(?:oxide-components(?: @ |==)|\./oxide_components-).*", re.M)
+_PYTHON_BOUND: Final = re.compile(r"""^(requires-python *= *["']>= *)3\.(\d+)[.\d]*""", re.M)
 _TOOLCHAIN: Final = re.compile(r"""^[^#\n]*\btoolchain: *["']?(\w+)""", re.M)
 
 
@@ -110,6 +113,7 @@ def _add_with_uv(project: Path, line: str) -> None:
     file = project / "pyproject.toml"
     original = file.read_text()
     try:
+        file.write_text(_PYTHON_BOUND.sub(_supported_python, original))
         # Without this, uv would keep the old source for a version from the package index.
         if line.startswith(f"{_NAME}==") and _NAME in original:
             _uv(project, "remove", "--frozen", _NAME)
@@ -117,6 +121,14 @@ def _add_with_uv(project: Path, line: str) -> None:
     except BaseException:
         file.write_text(original)
         raise
+
+
+def _supported_python(bound: re.Match[str]) -> str:
+    """Raise a lower bound to Oxide's, because uv locks for every Python that a project allows."""
+    if Minor(3, int(bound[2])) >= OLDEST_PYTHON:
+        return bound[0]
+    print(f"Oxide needs Python {OLDEST_PYTHON}: raising requires-python in pyproject.toml.")
+    return f"{bound[1]}{OLDEST_PYTHON}"
 
 
 def _uv(project: Path, *arguments: str) -> None:

@@ -186,9 +186,7 @@ def is_public(cidrs: Iterable[str]) -> bool:
 
 def is_private(cidr: str) -> bool:
     """Return whether a CIDR contains only private IP addresses."""
-    network = ip_network(cidr)
-    # Older Pythons look only at the first and the last address, and call 0.0.0.0/0 private.
-    return network.is_private and network.prefixlen >= 7
+    return ip_network(cidr).is_private
 
 
 def is_wide(cidrs: Iterable[str]) -> bool:

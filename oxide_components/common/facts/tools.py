@@ -2,11 +2,16 @@
 
 from typing import Final
 
-PULUMI_VERSION: Final = "3.280.0"
+from .versions import Minor
+
+PULUMI_VERSION: Final = "3.281.0"
 """The Pulumi CLI of the lab, of a new project's workflows, and of the manual."""
 
 OLDEST_PULUMI_VERSION: Final = "3.246.0"
 """Still tested, although a destroy that Oxide refuses can delete the program's other resources."""
 
-UV_VERSION: Final = "0.13.15"
+OLDEST_PYTHON: Final = Minor(3, 15)
+"""The lower bound of Oxide's `requires-python`, and the Python of a new project's workflows."""
+
+UV_VERSION: Final = "0.14.1"
 """The uv of a new project's workflows."""

@@ -483,8 +483,8 @@ def test_a_project_of_the_last_release_works_before_and_after_an_update_of_its_f
     commit = git(source, "rev-parse", "HEAD")[:8]
 
     for update, version in {
-        f"cd earlier && uv add {built_wheel}": VERSION,
         new_from(f"git+{url}", stack.name): f"{VERSION} (commit {commit})",
+        f"cd earlier && uv add {built_wheel}": VERSION,
     }.items():
         process = run_shell(
             lab, folder, f"{update} && pulumi install && pulumi up && bin/oxide status"

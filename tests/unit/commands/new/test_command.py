@@ -363,6 +363,28 @@ def test_a_failed_update_with_uv_keeps_the_old_package(
     assert "s3cret" not in stderr
 
 
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (">=3.11,<3.16", ">=3.15,<3.16"),
+        (">= 3.9.2", ">= 3.15"),
+        (">=3.15.1", ">=3.15.1"),
+        (">=3.100", ">=3.100"),
+        ("==3.15.*", "==3.15.*"),
+    ],
+)
+def test_an_update_raises_a_lower_bound_of_python_that_oxide_does_not_support(
+    user: User, uv_project: Path, before: str, after: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = uv_project / "pyproject.toml"
+    file.write_text(f'requires-python = "{before}"\n{file.read_text()}')
+
+    assert user.new() == 0
+
+    assert file.read_text().startswith(f'requires-python = "{after}"\n')
+    assert ("raising requires-python" in capsys.readouterr().out) == (before != after)
+
+
 def test_updating_a_uv_project_without_uv_is_an_error(
     user: User, uv_project: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
