@@ -1,6 +1,6 @@
 module oxide.lab/real
 
-go 1.26.6
+go 1.27.0
 
 // The staging modules of k8s.io/kubernetes carry v0.0.0 there; these are their releases.
 replace (
