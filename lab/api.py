@@ -1,7 +1,5 @@
 """A client for the Hetzner Cloud emulator of a lab instance."""
 
-from __future__ import annotations
-
 import json
 import urllib.error
 import urllib.request
@@ -72,5 +70,5 @@ def _reason(text: bytes) -> str:
     try:
         error = json.loads(text)["error"]
         return str(error["message"] if isinstance(error, dict) else error)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return text.decode(errors="replace")[:200]

@@ -1,7 +1,5 @@
 """`python -m lab`: the commands behind the Makefile's targets."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The commands of `python -m lab`. Each function returns the exit code."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

@@ -1,7 +1,5 @@
 """One background process of a lab instance."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -45,7 +43,7 @@ class Daemon:
         """Returns the daemon's process; a recycled pid is not mistaken for it."""
         try:
             recorded = json.loads(self._pid_file.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         process = procfs.find_process(recorded["pid"])
         return process if process and process.started == recorded["started"] else None
@@ -76,7 +74,7 @@ class Daemon:
         try:
             with _opener.open(self.health, timeout=2) as response:
                 return process is not None and json.load(response).get("pid") == process.pid
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
 
     def stop(self) -> bool:

@@ -2,8 +2,6 @@
 Runs a command in the foreground with inherited output, and delivers Ctrl-C to it exactly once.
 """
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import threading

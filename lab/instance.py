@@ -1,7 +1,5 @@
 """A lab instance: its state directory, its daemons, and the environment that points tools at it."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import secrets

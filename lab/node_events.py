@@ -17,8 +17,6 @@ The ordered event log of a lab's nodes.
 - fault: an injected fault was triggered.
 """
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from collections.abc import Iterable

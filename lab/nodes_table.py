@@ -1,7 +1,5 @@
 """A short table of a cluster's nodes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Mapping, Sequence

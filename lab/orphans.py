@@ -1,7 +1,5 @@
 """Stops the processes that a killed Pulumi engine left running."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """The lab's paths. All built tools and state are under `.lab` in the checkout."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

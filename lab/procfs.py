@@ -1,7 +1,5 @@
 """Inspects processes through /proc."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Copies the Oxide program into a separate Pulumi project, and reads project names."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

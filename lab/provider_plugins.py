@@ -1,7 +1,5 @@
 """Puts provider plugins where an instance's engine looks for them."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping

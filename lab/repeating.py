@@ -1,7 +1,5 @@
 """Polls in a background thread while a block runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import Event, Thread

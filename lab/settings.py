@@ -1,7 +1,5 @@
 """The persistent settings of a lab instance: its IP prefixes, ports and token."""
 
-from __future__ import annotations
-
 import json
 import os
 import secrets

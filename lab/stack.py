@@ -1,7 +1,5 @@
 """The stack that `make up` runs on a lab."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Finds the slowest steps of a Pulumi run in its event log."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

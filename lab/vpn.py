@@ -1,7 +1,5 @@
 """Access to a lab's private networks through an HTTP proxy, as on a bastion host."""
 
-from __future__ import annotations
-
 from lab import api
 from lab.errors import LabError
 from lab.instance import Lab

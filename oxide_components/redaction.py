@@ -36,7 +36,7 @@ def show(value: object) -> str:
     else:
         try:
             text = json.dumps(value, ensure_ascii=False, default=str)
-        except (TypeError, ValueError, RecursionError):
+        except TypeError, ValueError, RecursionError:
             # YAML allows values that JSON does not, such as date keys and recursive lists.
             text = repr(value)
     text = without_credentials(text[:_SEARCHED_LENGTH])

@@ -1,7 +1,5 @@
 """`python -m lab.hetzner`: run the emulator until SIGTERM or SIGINT."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 import sys

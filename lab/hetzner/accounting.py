@@ -1,7 +1,5 @@
 """Counts API requests, so that tests can limit how many a program sends."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The endpoints that list and get actions, globally and per object."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from lab.hetzner.api import Call, Handler, Reply, Route

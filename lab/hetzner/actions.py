@@ -1,7 +1,5 @@
 """Runs asynchronous actions and keeps their API records."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import sys

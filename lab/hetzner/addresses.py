@@ -1,7 +1,5 @@
 """Allocates IP addresses in private networks and from the public pools."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The ASGI application, which runs the same checks on every request before its handler."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Syncs load balancers to the machine daemon (lab-node), and reads their health from it."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import sys

@@ -1,7 +1,5 @@
 """Parses request bodies, and reports all problems of a body in one response."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """Hetzner's locations and types. All locations use the EU prices of June 2026."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner.paging import Record

@@ -1,7 +1,5 @@
 """Read-only endpoints: locations, types, ISOs, prices."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from lab.hetzner import catalog, stock

@@ -1,7 +1,5 @@
 """/certificates: uploaded certificates are stored unparsed. Managed ones are not supported."""
 
-from __future__ import annotations
-
 import hashlib
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The API's error responses, with the documented codes and statuses."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Fault injection for the next matching requests."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Determines which firewalls apply to which servers."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address, ip_network
 
 from lab.hetzner.labels import parse_selector

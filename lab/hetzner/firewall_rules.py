@@ -1,7 +1,5 @@
 """Parses and validates the firewall rules in a request."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 

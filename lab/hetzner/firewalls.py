@@ -1,7 +1,5 @@
 """/firewalls: rules, and what they are applied to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

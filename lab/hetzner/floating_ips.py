@@ -1,7 +1,5 @@
 """/floating_ips: addresses that can move between servers; no traffic flows."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import addresses, catalog

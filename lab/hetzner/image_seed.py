@@ -1,7 +1,5 @@
 """The images of a new project: a few of Hetzner's own, and a user's Talos snapshots."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any

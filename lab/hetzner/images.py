@@ -1,7 +1,5 @@
 """/images: list, rename, protect, delete."""
 
-from __future__ import annotations
-
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.errors import invalid_field, protected, refused
 from lab.hetzner.image_seed import view

@@ -1,7 +1,5 @@
 """/_lab: endpoints that the real API lacks. They need no token and are not counted or limited."""
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import asdict

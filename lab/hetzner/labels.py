@@ -1,7 +1,5 @@
 """Validates labels and parses label selectors."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 

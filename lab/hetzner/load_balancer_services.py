@@ -1,7 +1,5 @@
 """The services (listening ports) of a load balancer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import catalog

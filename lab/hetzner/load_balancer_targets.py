@@ -1,7 +1,5 @@
 """The targets of a load balancer."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import catalog

@@ -1,7 +1,5 @@
 """/load_balancers: the API objects. The module `balancers` handles their traffic."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import addresses, catalog, load_balancer_services, load_balancer_targets

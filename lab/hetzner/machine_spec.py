@@ -1,7 +1,5 @@
 """Translates a server record into the machine daemon's format."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import addresses, catalog, firewall_match

@@ -1,7 +1,5 @@
 """Syncs each server record to its machine in lab-node, and reads back the power state."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import time

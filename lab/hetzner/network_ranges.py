@@ -1,7 +1,5 @@
 """Validates the CIDRs of private networks and allocates their IP addresses."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import addresses, catalog

@@ -1,7 +1,5 @@
 """/networks: ranges, subnets, routes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner.actions import now

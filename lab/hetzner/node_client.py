@@ -1,7 +1,5 @@
 """The HTTP client of the machine daemon, lab-node."""
 
-from __future__ import annotations
-
 import asyncio
 import http.client
 import json

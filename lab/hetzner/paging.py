@@ -1,7 +1,5 @@
 """Filters, sorts and paginates lists."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """/placement_groups: servers that must not share a host."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner.actions import now

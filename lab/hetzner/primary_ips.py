@@ -1,7 +1,5 @@
 """/primary_ips: public addresses that servers use."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import addresses, catalog, stock

@@ -1,7 +1,5 @@
 """The emulated projects: their objects and everything that acts on them."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The rate limit: a bucket that refills evenly."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -2,8 +2,6 @@
 
 # ruff: noqa: ARG002  parameters are the library's
 
-from __future__ import annotations
-
 import hashlib
 import re
 import socketserver

@@ -1,7 +1,5 @@
 """Running the application on a loopback port."""
 
-from __future__ import annotations
-
 import functools
 import socket
 from typing import Any

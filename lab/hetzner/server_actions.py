@@ -1,7 +1,5 @@
 """The remaining actions of a server: protection, reverse DNS, backups, rescue, snapshots."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Attaches servers to private networks and detaches them."""
 
-from __future__ import annotations
-
 from lab.hetzner.addresses import Network
 from lab.hetzner.api import Call, Reply, Route
 from lab.hetzner.errors import refused

@@ -1,7 +1,5 @@
 """POST /servers."""
 
-from __future__ import annotations
-
 import secrets
 from typing import Any
 

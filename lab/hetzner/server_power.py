@@ -1,7 +1,5 @@
 """A server's power actions, and the changes that require it to be off."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from lab.hetzner import catalog, placement_groups, stock

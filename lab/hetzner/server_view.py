@@ -1,7 +1,5 @@
 """A server as the API shows it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from lab.hetzner import addresses, catalog, image_seed, placement_groups

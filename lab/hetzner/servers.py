@@ -1,7 +1,5 @@
 """/servers: list, get, rename, delete."""
 
-from __future__ import annotations
-
 from lab.hetzner import primary_ips
 from lab.hetzner.api import BY_NAME, Call, Reply, Route
 from lab.hetzner.bodies import HOSTNAME

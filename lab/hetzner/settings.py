@@ -1,7 +1,5 @@
 """The startup settings of an emulator instance."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

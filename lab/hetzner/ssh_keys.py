@@ -1,7 +1,5 @@
 """/ssh_keys."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hashlib
@@ -21,7 +19,7 @@ def fingerprint(public_key: str) -> str:
     parts = public_key.split()
     try:
         blob = base64.b64decode(parts[1], validate=True)
-    except (IndexError, binascii.Error):
+    except IndexError, binascii.Error:
         raise invalid_field("public_key", "SSH key not valid") from None
     digest = hashlib.md5(blob, usedforsecurity=False).hexdigest()
     return ":".join(digest[i : i + 2] for i in range(0, len(digest), 2))

@@ -1,7 +1,5 @@
 """Writes the state to disk atomically, with mode 0600, and batches changes into one write."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

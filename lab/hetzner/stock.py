@@ -1,7 +1,5 @@
 """Stock and account limits: rejects orders, and reports which server types are available."""
 
-from __future__ import annotations
-
 from lab.hetzner import catalog
 from lab.hetzner.actions import ActionFailed
 from lab.hetzner.errors import ApiError, limit_exceeded, unsupported_location

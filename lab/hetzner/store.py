@@ -1,7 +1,5 @@
 """Stores all objects in memory, and serializes them as JSON to survive a restart."""
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Iterator

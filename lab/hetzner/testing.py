@@ -1,7 +1,5 @@
 """For tests: an emulator in this process, and a stand-in for the daemon that runs the machines."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

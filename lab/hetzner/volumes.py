@@ -1,7 +1,5 @@
 """/volumes: the objects; nothing is stored on them."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Adapts a user's manifests for real nodes: keeps the containers, drops cluster-specific parts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

@@ -68,7 +68,7 @@ def table(nodes: Iterable[str], events: Iterable[Event], refused: Mapping[str, s
         )
         rows.append((str(number), node, effect, _downtime(node_events), refused.get(node, "")))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)
+    return "\n".join("  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows)
 
 
 def _downtime(events: Sequence[Event]) -> str:

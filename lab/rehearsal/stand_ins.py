@@ -126,7 +126,7 @@ def objects(file: Path, adapt: Callable[[Object], Object] | None = None) -> list
         return [
             adapted for manifest in manifests if (adapted := (adapt or _scheduling_only)(manifest))
         ]
-    except (ValueError, yaml.YAMLError, AttributeError, KeyError, TypeError):
+    except ValueError, yaml.YAMLError, AttributeError, KeyError, TypeError:
         raise LabError(f"{file} is not valid output of `kubectl get -o yaml`") from None
 
 

@@ -1,7 +1,5 @@
 """Derives node events from the Kubernetes API, because real nodes have no event log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime

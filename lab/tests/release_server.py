@@ -1,7 +1,5 @@
 """A loopback mirror that serves releases in upstream's format and can inject faults."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import tarfile

@@ -4,8 +4,6 @@ Bootstraps a cluster of emulated nodes and one of real nodes, checked with talos
 The tests build on each other.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """The effects and validation of machine configs on emulated and real nodes."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -4,8 +4,6 @@ Features of emulated nodes only, tested with the real talosctl and kubectl, with
 One daemon serves the whole module. The tests share a cluster and build on each other.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The emulated node's handling of Talos settings that other tools use and Oxide does not."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -229,7 +229,7 @@ def go_calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     calls.touch()
     go = tmp_path / "path" / "go"
     go.parent.mkdir()
-    go.write_text(f"#!/bin/sh\necho called >> {calls}\necho go1.26.1\n[ $1 = version ]\n")
+    go.write_text(f"#!/bin/sh\necho called >> {calls}\necho go1.27.1\n[ $1 = version ]\n")
     go.chmod(0o755)
     monkeypatch.setenv("PATH", str(go.parent))
     return calls
@@ -334,7 +334,7 @@ def test_a_published_lab_node_archive_can_be_installed(
     server: ReleaseServer, go_calls: Path, tmp_path: Path
 ) -> None:
     (tmp_path / "path" / "go").write_text(
-        "#!/bin/sh\n[ $1 = version ] && { echo go1.26.1; exit; }\n"
+        "#!/bin/sh\n[ $1 = version ] && { echo go1.27.1; exit; }\n"
         'while [ "$1" != -o ]; do shift; done\necho $GOARCH > "$2/node"\n'
     )
     publish(tmp_path / "made")

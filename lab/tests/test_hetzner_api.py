@@ -1,7 +1,5 @@
 """The Hetzner emulator as the official Python client sees it: servers and what they need."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 

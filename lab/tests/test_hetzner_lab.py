@@ -1,7 +1,5 @@
 """The Hetzner emulator: actions, errors, faults and accounting."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The machines behind the Hetzner emulator's servers, and its state across restarts."""
 
-from __future__ import annotations
-
 import os
 import signal
 import stat

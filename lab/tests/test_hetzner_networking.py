@@ -1,7 +1,5 @@
 """The Hetzner emulator: networks, addresses, firewalls, load balancers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from hcloud import Client

@@ -1,7 +1,5 @@
 """The Hetzner emulator: stock, the flag `available`, orders that vanish, and account limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -59,7 +59,7 @@ def tool(lab_dir: Path, monkeypatch: pytest.MonkeyPatch) -> Tool:
 
 
 GO = """
-[ "$1" = version ] && { echo go version go1.26.1 linux/amd64; exit; }
+[ "$1" = version ] && { echo go version go1.27.1 linux/amd64; exit; }
 while [ "$1" != -o ]; do shift; done
 echo built >> "$TEST_BUILDS"
 echo product > "$2/thing"
@@ -313,7 +313,7 @@ def test_a_failed_build_reports_the_compiler_error_and_the_log(
     broken = "echo '# example/cmd/thing'; echo 'main.go:3:1: syntax error'; exit 1"
     script(
         lab_dir / "go-bin" / "go",
-        f'[ "$1" = version ] && {{ echo go version go1.26.1 linux/amd64; exit; }}\n{broken}',
+        f'[ "$1" = version ] && {{ echo go version go1.27.1 linux/amd64; exit; }}\n{broken}',
     )
 
     with pytest.raises(
@@ -325,7 +325,7 @@ def test_a_failed_build_reports_the_compiler_error_and_the_log(
 
 @pytest.mark.parametrize(
     ("go", "problem"),
-    [(None, "there is no Go on PATH"), ("go1.22.4", "needs Go 1.26, found go version go1.22.4")],
+    [(None, "there is no Go on PATH"), ("go1.22.4", "needs Go 1.27, found go version go1.22.4")],
 )
 def test_a_missing_or_old_go_fails_with_installation_advice(
     tool: Tool,
@@ -339,7 +339,7 @@ def test_a_missing_or_old_go_fails_with_installation_advice(
         script(lab_dir / "old" / "go", f"echo go version {go} linux/amd64")
     monkeypatch.setenv("PATH", f"{lab_dir / 'old'}:/nonexistent")
 
-    with pytest.raises(InstallError, match=f"{problem}.*install Go 1.26 or newer"):
+    with pytest.raises(InstallError, match=f"{problem}.*install Go 1.27 or newer"):
         install.install({"thing"})
 
 

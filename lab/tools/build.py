@@ -1,7 +1,5 @@
 """Builds the executables of a Go module."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -16,7 +14,7 @@ from lab.tools.catalog import Executable, Tool
 from lab.tools.errors import InstallError
 from lab.tools.progress import Progress
 
-NEEDED_GO = (1, 26)
+NEEDED_GO = (1, 27)
 """Go release that the pinned modules need."""
 
 PREFIX = "build-"

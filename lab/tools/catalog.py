@@ -1,7 +1,5 @@
 """The tools to install, their order, and the versions that are accepted from PATH."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Copies of upstream Go modules, patched so that real nodes can run on a shared host."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Unpacks Debian's packages into directories; nothing is installed on this machine."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

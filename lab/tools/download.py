@@ -1,7 +1,5 @@
 """Downloads upstream releases, so that the tools need not be compiled."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """Downloads an upstream release and verifies its size and checksum."""
 
-from __future__ import annotations
-
 import hashlib
 import tarfile
 import threading

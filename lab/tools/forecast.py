@@ -1,7 +1,5 @@
 """Estimates how far the builds of an installation are, and how long they still take."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Installs the virtualenv, the tools, the lab's own programs and the language host."""
 
-from __future__ import annotations
-
 import os
 import platform
 import threading

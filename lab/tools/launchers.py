@@ -1,7 +1,5 @@
 """Scripts that are installed in place of programs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Locks that let several installations work in one checkout."""
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Finds compatible tools on PATH."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -40,6 +38,6 @@ def _output_of(program: Path, arguments: tuple[str, ...]) -> str:
             check=False,
             stdin=subprocess.DEVNULL,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return ""
     return result.stdout

@@ -1,7 +1,5 @@
 """Prints the steps of an installation and their durations."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Collection, Iterator

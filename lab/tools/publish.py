@@ -1,7 +1,5 @@
 """Builds the archives from which lab-node can be installed without a compiler."""
 
-from __future__ import annotations
-
 import hashlib
 import tarfile
 import tempfile

@@ -1,7 +1,5 @@
 """Installs the real Talos and the real Cilium: what `LAB_NODES=real` needs."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil
@@ -188,7 +186,7 @@ def _programs() -> Tool:
         executables=[Executable(package=package, file=file) for package, file in files.items()],
         tags="osusergo,ipam_provider_operator",
         variables={
-            "github.com/cilium/cilium/pkg/version.ciliumVersion": f"{cilium.removeprefix('v')} 0000000 1970-01-01T00:00:00+00:00 go version go1.26 linux",
+            "github.com/cilium/cilium/pkg/version.ciliumVersion": f"{cilium.removeprefix('v')} 0000000 1970-01-01T00:00:00+00:00 go version go1.27 linux",
             **kubernetes_variables(kubernetes),
         },
     )

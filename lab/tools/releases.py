@@ -1,7 +1,5 @@
 """The download locations and checksums of upstream Linux releases."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re

@@ -1,7 +1,5 @@
 """Records a hash of each installed tool's inputs, so that a second run does nothing."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Creates the project's virtualenv."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -85,7 +85,7 @@ def _table(table: Table, width: int) -> Iterator[Text]:
 def _rows(columns: Sequence[_Column], width: int) -> Iterator[Text]:
     widths = _widths(columns, width)
     for row in zip(*columns, strict=True):
-        for cells in zip_longest(*map(_wrapped, row, widths), fillvalue=Text()):
+        for cells in zip_longest(*map(_wrapped, row, widths, strict=True), fillvalue=Text()):
             line = Text()
             for cell, cell_width in zip(cells, widths, strict=True):
                 line += cell + " " * (cell_width - cell.cell_len) + _GAP

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -87,7 +86,7 @@ def move_in(file: str, node: str | None) -> str:
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = [
         f"# Saved {SECRETS} and {snapshot}, which hold all keys and Secrets of the cluster {name}.",
-        *("#   " + "  ".join(map(str.ljust, row, widths)).rstrip() for row in rows),
+        *("#   " + "  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows),
         *(f"# Solve this first: {problem}" for problem in problems(settings)),
         "# Run these commands in the project of the new stack. Then power off all old servers "
         "and run `pulumi up`.",
@@ -193,7 +192,7 @@ class Difference(NamedTuple):
     subject: str
     old: str
     new: str
-    settings: Mapping[str, str] = MappingProxyType({})
+    settings: Mapping[str, str] = frozendict()
 
 
 def differences(

@@ -79,7 +79,7 @@ def _columns(rows: Sequence[Sequence[str]]) -> Iterator[str]:
     for row in rows:
         cells = [wrap(*cell, break_on_hyphens=False) for cell in zip(row, widths, strict=True)]
         for line in zip_longest(*cells, fillvalue=""):
-            yield "  ".join(map(str.ljust, line, widths)).rstrip()
+            yield "  ".join(map(str.ljust, line, widths, strict=True)).rstrip()
 
 
 def spans(names: Iterable[str]) -> list[str]:

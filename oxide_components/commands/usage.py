@@ -42,7 +42,7 @@ class Parser(argparse.ArgumentParser):
         self.exit(2, without_credentials(f"{self.prog}: {reason}; {spelled(fix)}\n"))
 
     @property
-    def commands(self) -> dict[str, "Parser"]:
+    def commands(self) -> dict[str, Parser]:
         # argparse has no public way to list subcommands or flags.
         return next(action.choices for action in self._actions if isinstance(action.choices, dict))
 

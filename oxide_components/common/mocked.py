@@ -1,12 +1,10 @@
 """How a program behaves under Pulumi's mocks, in a unit test."""
 
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pulumi
 from pulumi.runtime.mocks import MockMonitor
 from pulumi.runtime.settings import get_monitor
-
-_T = TypeVar("_T")
 
 TOKEN: Final = "mock-token"
 """Stands in for HCLOUD_TOKEN, so that a failed test cannot print the real token."""
@@ -22,9 +20,9 @@ def is_offline() -> bool:
     return isinstance(monitor, MockMonitor) and not getattr(monitor, "has_fakes", False)
 
 
-def required(
-    output: pulumi.Output[_T], what: str, *instead: pulumi.Output[Any]
-) -> pulumi.Output[_T]:
+def required[T](
+    output: pulumi.Output[T], what: str, *instead: pulumi.Output[Any]
+) -> pulumi.Output[T]:
     """Return an output. It fails with advice if mocks have left it out, and also `instead`."""
 
     async def check() -> None:

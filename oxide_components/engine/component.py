@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import pulumi
 
@@ -17,9 +17,6 @@ _LONGEST = 400
 
 _NO_PROVIDER = re.compile(r"failed: Invoke: |rpc error: code = (Unavailable|Canceled)")
 """Matches the engine's errors about a provider that did not start, or that has exited."""
-
-_P = ParamSpec("_P")
-_R = TypeVar("_R")
 
 
 def options_under(
@@ -49,7 +46,7 @@ def title_of(component: pulumi.Resource) -> str:
     return f"{component.pulumi_resource_type.rpartition(':')[2]} {component.pulumi_resource_name}"
 
 
-def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | _R":
+def computed[R](function: Callable[..., R], *inputs: Any) -> pulumi.Output[R] | R:
     """
     Call `function` with the values of `inputs`, which can be plain values or Outputs.
 
@@ -61,9 +58,7 @@ def computed(function: Callable[..., _R], *inputs: Any) -> "pulumi.Output[_R] | 
     return function(*inputs)
 
 
-def apply_all(
-    function: "Callable[..., pulumi.Output[_R] | _R]", *inputs: Any
-) -> "pulumi.Output[_R]":
+def apply_all[R](function: Callable[..., pulumi.Output[R] | R], *inputs: Any) -> pulumi.Output[R]:
     """
     Call `function` with the resolved values of `inputs`, and return its result as an Output.
 
@@ -136,13 +131,13 @@ def none_if_unknown(output: pulumi.Output[Any]) -> pulumi.Output[Any]:
 
 def without_skipped(
     addresses: Sequence[pulumi.Input[str]],
-) -> "pulumi.Output[list[str]] | list[str]":
+) -> pulumi.Output[list[str]] | list[str]:
     """Return the IP addresses of the resources that the engine has not skipped."""
     optional = none_if_skipped(addresses)
     return computed(lambda *known: [address for address in known if address], *optional)
 
 
-def _first(value: _R, _other: object) -> _R:
+def _first[R](value: R, _other: object) -> R:
     return value
 
 
@@ -154,15 +149,15 @@ def secret_after(
     return pulumi.Output.secret(pulumi.Output.all(text, *ids).apply(lambda values: values[0]))
 
 
-def with_run_error(
-    function: Callable[_P, _R], component: pulumi.Resource | None = None
-) -> Callable[_P, _R]:
+def with_run_error[**P, R](
+    function: Callable[P, R], component: pulumi.Resource | None = None
+) -> Callable[P, R]:
     """
     Wrap an `apply` callback so that an OxideError from it becomes a `pulumi.RunError`, which Pulumi
     shows without a traceback. Pass the `component` if the error can name a setting.
     """
 
-    def wrapper(*args: _P.args, **kwargs: _P.kwargs) -> _R:
+    def wrapper(*args: P.args, **kwargs: P.kwargs) -> R:
         try:
             return function(*args, **kwargs)
         except OxideError as error:
@@ -172,9 +167,9 @@ def with_run_error(
     return wrapper
 
 
-def with_explanation(
-    output: "pulumi.Output[_R]", token: str, what: str, fix: str, patches: Sequence[str] = ()
-) -> "pulumi.Output[_R]":
+def with_explanation[R](
+    output: pulumi.Output[R], token: str, what: str, fix: str, patches: Sequence[str] = ()
+) -> pulumi.Output[R]:
     """
     Wrap the Output of a provider function (an invoke) to give its failure a readable message.
 
@@ -186,7 +181,7 @@ def with_explanation(
     are raised unchanged.
     """
 
-    def fail(error: Exception) -> _R:
+    def fail(error: Exception) -> R:
         if token not in str(error):
             raise error
         if _NO_PROVIDER.search(str(error)):

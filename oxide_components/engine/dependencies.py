@@ -10,16 +10,14 @@ the last resource of the chain.
 from collections.abc import Callable, Coroutine, Generator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import pulumi
 
 from oxide_components.common.private_names import UnsupportedVersionError
 
-_T = TypeVar("_T")
 
-
-def without_dependencies(value: _T) -> _T:
+def without_dependencies[T](value: T) -> T:
     """
     Return the value with its Pulumi dependencies removed. A resource that uses the result as an
     input still waits for it to resolve.

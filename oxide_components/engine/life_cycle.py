@@ -1,13 +1,11 @@
 """Defines the base class of the lifecycle (CRUD) handlers of Oxide's custom resources."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, ClassVar, Final, Generic, TypeVar, get_args, get_origin
+from typing import Any, ClassVar, Final, get_args, get_origin
 
 from oxide_components.errors import OxideError
 
 from .properties import Properties
-
-P = TypeVar("P", bound=Properties)
 
 INTERRUPTED: Final = "interrupted"
 """The output that tells an `UnfinishedError` after Ctrl-C from a failure, for `oxide diagnose`."""
@@ -28,7 +26,7 @@ class UnfinishedError(OxideError):
         self.recorded = recorded
 
 
-class LifeCycle(Generic[P]):
+class LifeCycle[P: Properties]:
     """
     The base class of a resource's CRUD handler. `P` is the class of its properties.
 

@@ -33,7 +33,7 @@ def warn_of_missing_plugin() -> None:
     try:
         file = find_project_file(Path(root)) if root else None
         reason = _missing_part(file) if file else None
-    except (OSError, OxideError):
+    except OSError, OxideError:
         return
     if reason:
         pulumi.log.warn(f"{reason}; run `{installed_command(Path(root))} init`")

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 import pulumi
@@ -20,15 +20,13 @@ from pulumi.runtime.stack import run_in_stack, wait_for_rpcs
 
 from .program_data import program_data
 
-_T = TypeVar("_T")
-
 _LIBRARIES = (*asyncio.__path__, *grpc.__path__, *pulumi.__path__, str(Path(__file__).parents[1]))
 """The path of `pulumi` is also a prefix of those of the providers' SDKs."""
 
 
-def at_program_end(
-    function: Callable[[], _T], *, or_when: Callable[[], bool] = bool, timeout: float = 10.0
-) -> pulumi.Output[_T]:
+def at_program_end[T](
+    function: Callable[[], T], *, or_when: Callable[[], bool] = bool, timeout: float = 10.0
+) -> pulumi.Output[T]:
     """
     Call `function` when the program's own code and its tasks have finished, and return the result
     as an Output.
@@ -48,7 +46,7 @@ def at_program_end(
         outcome["error"] = None
         _keep_error_of(stack)
 
-    async def call() -> _T:
+    async def call() -> T:
         end = time.monotonic() + timeout
         while not or_when() and (unfinished := _unfinished(caller)):
             is_over = outcome.get("error") or time.monotonic() > end

@@ -8,7 +8,6 @@ from typing import (
     Annotated,
     Any,
     Final,
-    TypeVar,
     Union,
     cast,
     dataclass_transform,
@@ -24,8 +23,6 @@ from pulumi.runtime.rpc import UNKNOWN
 
 from .run import Run
 
-_T = TypeVar("_T")
-
 SECRET: Final = "secret"
 """Marks a property that Pulumi stores as a secret."""
 
@@ -36,7 +33,7 @@ _FLAT: Final = "flat"
 
 
 @dataclass_transform(kw_only_default=True, frozen_default=True, field_specifiers=(field,))
-def record(kind: type[_T]) -> type[_T]:
+def record[T](kind: type[T]) -> type[T]:
     """
     A class decorator that creates a frozen, keyword-only dataclass for resource properties. It
     generates no `__repr__`, which could leak secrets.
@@ -65,11 +62,11 @@ class Properties:
 
 
 @overload
-def cast_input(value: pulumi.Output[_T]) -> _T: ...
+def cast_input[T](value: pulumi.Output[T]) -> T: ...
 
 
 @overload
-def cast_input(value: pulumi.Input[_T]) -> _T: ...
+def cast_input[T](value: pulumi.Input[T]) -> T: ...
 
 
 def cast_input(value: Any) -> Any:
@@ -126,7 +123,7 @@ def dump(value: object) -> Any:
     return dict(_entries(value))
 
 
-def load(kind: type[_T], recorded: Mapping[str, Any] | _T) -> _T:
+def load[T](kind: type[T], recorded: Mapping[str, Any] | T) -> T:
     """
     Convert a resource's properties, as the engine or the state has them, to the dataclass `kind`.
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any, ClassVar, Generic
+from typing import Any, ClassVar
 
 import pulumi
 from pulumi.runtime import settings as runtime
@@ -13,9 +13,9 @@ from oxide_components.common.private_names import replace_output, require
 from oxide_components.errors import Form
 
 from .dependencies import without_dependencies
-from .life_cycle import LifeCycle, P
+from .life_cycle import LifeCycle
 from .own_plugin import explain_missing_plugin, warn_of_missing_plugin
-from .properties import inputs_of
+from .properties import Properties, inputs_of
 from .stack_traces import without_stack_traces
 
 PACKAGE = "oxide"
@@ -45,7 +45,7 @@ FORM = "settings_form"
 """The name of the provider property that says how the program gives the settings. See `Form`."""
 
 
-class Resource(pulumi.CustomResource, Generic[P]):
+class Resource[P: Properties](pulumi.CustomResource):
     """
     The base class of Oxide's custom resources, whose lifecycle handlers run in Oxide's provider
     plugin.

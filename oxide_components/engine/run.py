@@ -1,11 +1,9 @@
 """The context of one Pulumi operation (a run), which all life cycles share."""
 
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from oxide_components.clients.hetzner.account import Account
-
-_T = TypeVar("_T")
 
 
 @dataclass
@@ -25,7 +23,7 @@ class Run:
     """Whether the provider's cluster has the setting `deletionProtection`."""
     _instances: dict[tuple[type, str], Any] = field(default_factory=dict, repr=False)
 
-    def shared(self, kind: type[_T], cluster: str = "") -> _T:
+    def shared[T](self, kind: type[T], cluster: str = "") -> T:
         """Return the run's only instance of a class for a cluster. See `provider/run_data`."""
-        instance: _T = self._instances.setdefault((kind, cluster), kind())
+        instance: T = self._instances.setdefault((kind, cluster), kind())
         return instance

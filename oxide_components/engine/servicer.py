@@ -29,7 +29,7 @@ from oxide_components.common.process.progress import (
 from oxide_components.errors import Form, OxideError
 
 from .history import HistoryProps, record_history
-from .life_cycle import INTERRUPTED, LifeCycle, LifeCycles, P, UnfinishedError
+from .life_cycle import INTERRUPTED, LifeCycle, LifeCycles, UnfinishedError
 from .oxide_version import RECORDED, downgrade_problem, installed_version
 from .properties import Properties, dump, load
 from .refused_destroy import explain_protection
@@ -60,7 +60,7 @@ class ComponentInputs(dict[str, Any]):
     """Keys of inputs that hold secrets."""
 
 
-def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
+def _in_thread(method: Callable[[Servicer, LifeCycle[Any], Any], Any]) -> Any:
     """
     Decorate a gRPC method so that it runs in a thread, and receives the lifecycle handler for the
     resource type in the request.
@@ -69,7 +69,7 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
     also saves the error's properties in the state.
     """
 
-    def with_outcome(self: "Servicer", life_cycle: LifeCycle[Any], request: Any) -> Any:
+    def with_outcome(self: Servicer, life_cycle: LifeCycle[Any], request: Any) -> Any:
         outcome = "failed"
         try:
             response = method(self, life_cycle, request)
@@ -78,7 +78,7 @@ def _in_thread(method: Callable[["Servicer", LifeCycle[Any], Any], Any]) -> Any:
         finally:
             end_progress(getattr(request, "urn", ""), outcome)
 
-    async def answer(self: "Servicer", request: Any, context: Any) -> Any:
+    async def answer(self: Servicer, request: Any, context: Any) -> Any:
         loop = asyncio.get_running_loop()
         try:
             life_cycle = self._life_cycle(request)
@@ -176,7 +176,7 @@ class Servicer(ProviderServicer):
             await context.abort(grpc.StatusCode.UNKNOWN, self._message(error))
 
     @_in_thread
-    def Check(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Check[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         self._run.is_update = True
         # A new resource has no old inputs.
         olds = self._loaded(life_cycle, request, request.olds) if request.olds.fields else None
@@ -203,14 +203,14 @@ class Servicer(ProviderServicer):
         return proto.CheckResponse(inputs=_recorded(life_cycle, news))
 
     @_in_thread
-    def Diff(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Diff[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         has_changed = life_cycle.diff(*self._both(life_cycle, request))
         changes = proto.DiffResponse.DIFF_SOME if has_changed else proto.DiffResponse.DIFF_NONE
         # An empty detailed diff hides Pulumi's list of changed properties.
         return proto.DiffResponse(changes=changes, hasDetailedDiff=life_cycle.logs_own_diff)
 
     @_in_thread
-    def Create(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Create[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         if request.preview:
             return proto.CreateResponse(properties=request.properties)
         news = self._loaded(life_cycle, request, request.properties)
@@ -218,13 +218,13 @@ class Servicer(ProviderServicer):
         return proto.CreateResponse(id=created.id, properties=_recorded(life_cycle, created))
 
     @_in_thread
-    def Update(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Update[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         change = life_cycle.previewed if request.preview else life_cycle.update
         changed = change(*self._both(life_cycle, request))
         return proto.UpdateResponse(properties=_recorded(life_cycle, changed))
 
     @_in_thread
-    def Delete(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Delete[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         # Let the recorded inputs override the outputs. Every run saves the inputs, so only the
         # inputs contain renewed credentials.
         props = self._loaded(life_cycle, request, request.properties, request.old_inputs)
@@ -233,7 +233,7 @@ class Servicer(ProviderServicer):
         return empty_pb2.Empty()
 
     @_in_thread
-    def Read(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Read[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         # `request.properties` is empty only during an import. Use the inputs in that case.
         outputs = request.properties or request.inputs
         # Let the recorded inputs override the outputs. Every run saves the inputs, so they are
@@ -247,7 +247,7 @@ class Servicer(ProviderServicer):
         return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, refreshed))
 
     @_in_thread
-    def Invoke(self, life_cycle: LifeCycle[P], request: Any) -> Any:
+    def Invoke[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> Any:
         arguments = rpc.deserialize_properties(request.args)
         result = life_cycle.call(load(life_cycle.kind, {**arguments, "run": self._run}))
         # `return` is a Python keyword, so it cannot be passed by name.
@@ -280,13 +280,13 @@ class Servicer(ProviderServicer):
             raise OxideError(f"{kind} is not a resource type of this version of the plugin")
         return life_cycle
 
-    def _both(self, life_cycle: LifeCycle[P], request: Any) -> tuple[P, P]:
+    def _both[P: Properties](self, life_cycle: LifeCycle[P], request: Any) -> tuple[P, P]:
         """Return the old and the new properties of a request."""
         news = self._credentials.restored(self._loaded(life_cycle, request, request.news))
         renewed = _credentials_in(request.old_inputs)
         return self._loaded(life_cycle, request, request.olds, renewed), news
 
-    def _loaded(self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
+    def _loaded[P: Properties](self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
         """
         Merge the protobuf property maps in `recorded`, and convert the result to the resource's
         `Properties` class. Later maps override earlier ones.

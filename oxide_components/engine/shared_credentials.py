@@ -14,7 +14,6 @@ from typing import Any, Final
 
 from oxide_components.common.facts.certificates import has_expired
 
-from .life_cycle import P
 from .properties import Properties
 
 CREDENTIALS: Final = frozenset({"kubeconfig", "talosconfig"})
@@ -46,7 +45,7 @@ class SharedCredentials:
         """Cache a resource's inputs, so that `restored` can later put their credentials back."""
         self._given[inputs.urn] = inputs
 
-    def restored(self, inputs: P) -> P:
+    def restored[P: Properties](self, inputs: P) -> P:
         """
         Return a resource's inputs with their credentials put back from the cache. The plugin's
         `Check` method removes the credentials to keep them out of the state.
@@ -68,7 +67,7 @@ class SharedCredentials:
                 self._found.setdefault(cluster, {}).update(known)
                 self._change.notify_all()
 
-    def with_credentials(self, props: P, names: Set[str]) -> P:
+    def with_credentials[P: Properties](self, props: P, names: Set[str]) -> P:
         """
         Return `props` with the credentials in `names` filled in from the cache.
 

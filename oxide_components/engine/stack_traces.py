@@ -11,11 +11,8 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import wraps
-from typing import ParamSpec
 
 from . import own_process
-
-_P = ParamSpec("_P")
 
 
 @contextmanager
@@ -32,11 +29,11 @@ def limited_stack_traces() -> Iterator[None]:
             sys.tracebacklimit = previous
 
 
-def without_stack_traces(constructor: Callable[_P, None]) -> Callable[_P, None]:
+def without_stack_traces[**P](constructor: Callable[P, None]) -> Callable[P, None]:
     """Decorate a constructor that declares resources. It leaves a caller's process unchanged."""
 
     @wraps(constructor)
-    def declare(*args: _P.args, **kwargs: _P.kwargs) -> None:
+    def declare(*args: P.args, **kwargs: P.kwargs) -> None:
         if not own_process.owns_process():
             return constructor(*args, **kwargs)
         with limited_stack_traces():

@@ -198,7 +198,7 @@ class Catalogue:
 class Hetzner(Account):
     """A Hetzner account against which the settings are validated."""
 
-    def look(self, settings: "Settings", earlier: Catalogue | None = None) -> Catalogue | None:
+    def look(self, settings: Settings, earlier: Catalogue | None = None) -> Catalogue | None:
         """
         Query Hetzner for the server types, locations and resources needed to validate `settings`.
 
@@ -214,7 +214,7 @@ class Hetzner(Account):
         return _with_network_and_image(client, settings, earlier or _look(client, settings))
 
 
-def _look(client: Client, settings: "Settings") -> Catalogue:
+def _look(client: Client, settings: Settings) -> Catalogue:
     cluster = known(lambda: settings.cluster_name, "")
     own: frozenset[str] = known(lambda: server_names(settings), frozenset[str]())
     has_balancer = known(lambda: settings.api.load_balancer != "none", False)
@@ -259,9 +259,7 @@ def _look(client: Client, settings: "Settings") -> Catalogue:
     )
 
 
-def _with_network_and_image(
-    client: Client, settings: "Settings", catalogue: Catalogue
-) -> Catalogue:
+def _with_network_and_image(client: Client, settings: Settings, catalogue: Catalogue) -> Catalogue:
     network_id = None if catalogue.network else known(lambda: settings.network.id, None)
     if network := by_id(client.networks, network_id):
         cluster = known(lambda: settings.cluster_name, "")
@@ -314,7 +312,7 @@ def catalogue_of(
     )
 
 
-def _has_orders(settings: "Settings", nodes: Mapping[str, Any]) -> bool:
+def _has_orders(settings: Settings, nodes: Mapping[str, Any]) -> bool:
     for _, pool, names, *_ in groups(settings):
         types = (pool.server_type, *pool.fallback_types)
         if any(name not in nodes or nodes[name].server_type.name not in types for name in names):

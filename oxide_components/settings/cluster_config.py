@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from oxide_components.clients.hetzner.account import Account, account_of
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
 else:
     _Arguments = object
 
-_R = TypeVar("_R")
 
 TalosCheck = Callable[[Settings, Collection[str]], Iterable[Problem]]
 """Returns talosctl's errors for the settings, given the paths of the patches that are rejected."""
@@ -102,10 +101,10 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     form: Form = field(default="stack", compare=False)
     """How the settings were given. Messages name them accordingly."""
     catalogue: Catalogue | None = field(default=None, repr=False, compare=False)
-    late: "pulumi.Output[ClusterConfig] | None" = field(default=None, repr=False, compare=False)
+    late: pulumi.Output[ClusterConfig] | None = field(default=None, repr=False, compare=False)
     """The settings with their Outputs resolved and validated. None if they have no Outputs."""
 
-    def once_validated(self, read: "Callable[[ClusterConfig], _R]") -> "pulumi.Output[_R] | _R":
+    def once_validated[R](self, read: Callable[[ClusterConfig], R]) -> pulumi.Output[R] | R:
         """
         Call `read` once all Outputs are validated, and return its result, which is never secret.
 
@@ -118,7 +117,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         unknown: Any = UNKNOWN
         return self.late.apply(lambda late: known(lambda: read(late), unknown))
 
-    def stored(self, key: str, address: str) -> "pulumi.Input[str]":
+    def stored(self, key: str, address: str) -> pulumi.Input[str]:
         """Make the chart name or URL of the setting `key` a secret if it may have credentials."""
         from pulumi import Output
 
@@ -129,7 +128,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     @classmethod
     def load(
         cls,
-        source: "pulumi.Config",
+        source: pulumi.Config,
         account: Account | None = None,
         *,
         overrides: Mapping[str, Any] | None = None,

@@ -69,7 +69,7 @@ class Bucket(TypedDict):
     """The public age key with which uploads are encrypted. Empty for no encryption."""
 
 
-def bucket_of(settings: "SnapshotBucket | None", cluster_name: str = "") -> Bucket | None:
+def bucket_of(settings: SnapshotBucket | None, cluster_name: str = "") -> Bucket | None:
     """
     Convert the `backup.bucket` settings to a `Bucket`, which can be passed to a resource.
 
@@ -97,7 +97,7 @@ def _region_of(endpoint: str) -> str:
     return "us-east-1"
 
 
-def snapshot_source(text: str, bucket: "SnapshotBucket | None") -> str:
+def snapshot_source(text: str, bucket: SnapshotBucket | None) -> str:
     """
     Normalize `backup.restoreFrom` to a local path or to `s3://BUCKET/KEY`.
 

@@ -10,7 +10,7 @@ is unknown if its resource has failed, or if `--target` skips its creation.
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 import pulumi
 
@@ -21,20 +21,17 @@ from .schema.declaration import Unresolved
 from .schema.invalid_values import InvalidSettingError, Pending, Resolved, SettingsGroup
 from .schema.settings import Settings, WorkerPoolConfig
 
-_P = TypeVar("_P", bound=SettingsGroup)
-_R = TypeVar("_R")
-
 HINT_AFTER: Final = 30.0
 """Seconds after which a preview names the Outputs that it still waits for."""
 
 
-def validated_later(
-    early: _P,
+def validated_later[P: SettingsGroup](
+    early: P,
     given: Mapping[str, Any],
-    read: Callable[[Mapping[str, Any], Mapping[str, Resolved]], _P],
+    read: Callable[[Mapping[str, Any], Mapping[str, Resolved]], P],
     title: str,
     argument_of: Callable[[str], str] = snake_case,
-) -> "pulumi.Output[_P] | None":
+) -> pulumi.Output[P] | None:
     """
     Start the second pass, and return its result. Return None if no argument has an Output.
 
@@ -50,7 +47,7 @@ def validated_later(
         for unresolved in pending.outputs
     }
 
-    async def second_pass() -> _P:
+    async def second_pass() -> P:
         if late_paths := await _late_paths(outputs, pending_values):
             # Pulumi cannot detect such a cycle.
             pulumi.log.warn(
@@ -76,7 +73,7 @@ def validated_later(
         except OxideError as error:
             raise pulumi.RunError(str(error)) from None
 
-    late: pulumi.Output[_P] = pulumi.Output.from_input(second_pass())
+    late: pulumi.Output[P] = pulumi.Output.from_input(second_pass())
     for pending in pending_values:
         own = [outputs[unresolved] for unresolved in pending.outputs]
         pending.value = _value_of(pending, own, early, late)
@@ -84,7 +81,7 @@ def validated_later(
     return late
 
 
-def input_of(settings: _P, read: Callable[[_P], _R]) -> "pulumi.Output[_R] | _R":
+def input_of[P: SettingsGroup, R](settings: P, read: Callable[[P], R]) -> pulumi.Output[R] | R:
     """
     Return `read(settings)`, as an Output if it reads a setting that has an Output.
 
@@ -101,7 +98,7 @@ def input_of(settings: _P, read: Callable[[_P], _R]) -> "pulumi.Output[_R] | _R"
         pending = cast(Pending, error.placeholder)
     if pending.value is None:
         raise InvalidSettingError(pending.path, pending)
-    output: pulumi.Output[_R] = pending.value.apply(
+    output: pulumi.Output[R] = pending.value.apply(
         lambda value: input_of(_replaced(settings, {pending: value}), read)
     )
     return output
@@ -158,8 +155,8 @@ async def _late_paths(
     return [setting.path for setting in settings if late.intersection(setting.outputs)]
 
 
-def _value_of(
-    pending: Pending, own: list[pulumi.Output[Any]], early: _P, late: pulumi.Output[_P]
+def _value_of[P: SettingsGroup](
+    pending: Pending, own: list[pulumi.Output[Any]], early: P, late: pulumi.Output[P]
 ) -> pulumi.Output[Any]:
     async def validated() -> Any:
         settings = await late.future()
@@ -171,7 +168,7 @@ def _value_of(
         value = settings if is_known else pulumi.UNKNOWN
         return pulumi.Output.secret(value) if is_secret else value
 
-    whole: pulumi.Output[_P] = pulumi.Output.from_input(validated())
+    whole: pulumi.Output[P] = pulumi.Output.from_input(validated())
     return whole.apply(lambda settings: _at(pending, early, settings))
 
 

@@ -13,12 +13,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import wraps
-from typing import NamedTuple, ParamSpec, TypeVar
+from typing import NamedTuple
 
 from oxide_components.errors import ATTENTION, ONLY_NEW, WARNING, Problem
-
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
 
 History = Sequence[str] | None
 """The `fingerprints` of the problems that a cluster already has. None if it may have any."""
@@ -108,11 +105,11 @@ def never_failing() -> Iterator[None]:
         logging.getLogger(__name__).debug("a warning was skipped: %s", type(error).__name__)
 
 
-def only_warns(check: Callable[_P, Iterable[_T]]) -> Callable[_P, Iterator[_T]]:
+def only_warns[**P, T](check: Callable[P, Iterable[T]]) -> Callable[P, Iterator[T]]:
     """Like `never_failing`, for a generator of warnings."""
 
     @wraps(check)
-    def guarded(*args: _P.args, **options: _P.kwargs) -> Iterator[_T]:
+    def guarded(*args: P.args, **options: P.kwargs) -> Iterator[T]:
         with never_failing():
             yield from check(*args, **options)
 

@@ -37,7 +37,7 @@ class Group(NamedTuple):
         return f"{self.entry}.serverType" if self.entry else f"{own}ServerType"
 
 
-def groups(settings: "Settings") -> Iterator[Group]:
+def groups(settings: Settings) -> Iterator[Group]:
     """
     Yield one `Group` for the control planes of each location, then one for each worker pool,
     including empty pools.
@@ -68,11 +68,11 @@ def groups(settings: "Settings") -> Iterator[Group]:
         yield group._replace(fallback_path=f"{entry}.{group.fallback_path}") if has_own else group
 
 
-def server_names(settings: "Settings") -> frozenset[str]:
+def server_names(settings: Settings) -> frozenset[str]:
     return frozenset().union(*(group.names for group in groups(settings)))
 
 
-def size_problems(settings: "Settings") -> Iterator[Problem]:
+def size_problems(settings: Settings) -> Iterator[Problem]:
     key = "workerPools" if settings.worker_pools else "workers"
     sizes = [settings.control_planes, *(pool.size for pool in settings.pools)]
     servers = settings.control_planes + settings.least_workers
@@ -85,7 +85,7 @@ def size_problems(settings: "Settings") -> Iterator[Problem]:
         yield Problem(key, f"{placement_groups} placement groups", reason, "use fewer pools")
 
 
-def generation_problems(settings: "Settings") -> Iterator[Problem]:
+def generation_problems(settings: Settings) -> Iterator[Problem]:
     names = {pool.name for pool in settings.pools}
     for entry, pool, *_ in groups(settings):
         # Generation 2 of pool `a` gets the same server names as generation 1 of a pool `a-g2`.
@@ -102,7 +102,7 @@ def generation_problems(settings: "Settings") -> Iterator[Problem]:
             yield Problem(key, str(pool.generation), reason, fix)
 
 
-def long_name_problems(settings: "Settings") -> Iterator[Problem]:
+def long_name_problems(settings: Settings) -> Iterator[Problem]:
     cluster = settings.cluster_name
     for entry, pool, names, *_ in groups(settings):
         first = server_name(cluster, pool.name, 1, pool.generation)
@@ -122,7 +122,7 @@ def long_name_problems(settings: "Settings") -> Iterator[Problem]:
             return
 
 
-def node_name_problems(settings: "Settings") -> Iterator[Problem]:
+def node_name_problems(settings: Settings) -> Iterator[Problem]:
     """Yield problems for unknown names in `rollout.skipNodes` and `rollout.canary`."""
     nodes = sorted(server_names(settings))
     pools = [CONTROL_PLANE_POOL, *(pool.name for pool in settings.pools)]
@@ -139,7 +139,7 @@ def node_name_problems(settings: "Settings") -> Iterator[Problem]:
                 yield replace(problem, blocks=(need("node", name),))
 
 
-def location_problems(settings: "Settings", offered: Mapping[str, str] | None) -> Iterator[Problem]:
+def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> Iterator[Problem]:
     """
     Yield errors for locations that are unknown or outside the cluster's network zone.
 
@@ -170,7 +170,7 @@ def location_problems(settings: "Settings", offered: Mapping[str, str] | None) -
 
 
 @only_warns
-def quorum_warning(settings: "Settings") -> Iterator[Problem]:
+def quorum_warning(settings: Settings) -> Iterator[Problem]:
     """
     Yield a warning if the control planes are spread over several locations, but one location has
     the majority of them. etcd would lose quorum if that location failed.

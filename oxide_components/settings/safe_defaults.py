@@ -6,12 +6,11 @@ apply to a cluster, so the record is only known as an Output.
 """
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from .schema.settings import Settings
 
-_S = TypeVar("_S", bound="Settings")
 
 ENCRYPTED_TRAFFIC: Final = "cilium.encryption"
 ENCRYPTED_DISKS: Final = "talos.diskEncryption"
@@ -20,7 +19,7 @@ RETAINED_VOLUMES: Final = "addons.csi.reclaimPolicy"
 SAFE_DEFAULTS: Final = (ENCRYPTED_TRAFFIC, ENCRYPTED_DISKS, RETAINED_VOLUMES)
 
 
-def choices(settings: "Settings") -> dict[str, bool]:
+def choices(settings: Settings) -> dict[str, bool]:
     """Return whether each protection is on, except for those that the settings leave open."""
     chosen = {}
     if settings.cilium.encryption is not None:
@@ -36,7 +35,7 @@ def choices(settings: "Settings") -> dict[str, bool]:
     return chosen
 
 
-def with_encryption(settings: _S, safe_defaults: Collection[str]) -> _S:
+def with_encryption[S: Settings](settings: S, safe_defaults: Collection[str]) -> S:
     """Return a copy in which the cluster's recorded defaults fill the encryption settings."""
     cilium = settings.cilium
     if cilium.encryption is None:

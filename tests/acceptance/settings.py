@@ -77,7 +77,7 @@ class Options:
 def _parsed(text: str) -> dict[str, str]:
     try:
         return {key.removeprefix("oxide:"): str(value) for key, value in json.loads(text).items()}
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         raise OxideError(
             'ACCEPTANCE_SETTINGS is not a JSON object; write it like {"location": "hel1"}'
         ) from None

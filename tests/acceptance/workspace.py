@@ -52,7 +52,7 @@ class Workspace:
     def passphrase(self) -> str:
         return (self.directory / "passphrase").read_text()
 
-    def for_cleanup(self, seconds: float) -> "Workspace":
+    def for_cleanup(self, seconds: float) -> Workspace:
         """Return a workspace that ignores Ctrl-C, and has its own time limit."""
         return Workspace(self.directory, Stop(seconds))
 

@@ -54,7 +54,7 @@ class Advice:
     def changes_settings(self) -> bool:
         return self.command.startswith("pulumi config ")
 
-    def is_outdated(self, life: "Life") -> bool:
+    def is_outdated(self, life: Life) -> bool:
         """Whether this is a warning about a state that ended before its run did."""
         world = life.world
         if self.message not in world.warnings:
@@ -67,7 +67,7 @@ class Advice:
             return all(server and world.is_up(server) for server in servers)
         return False
 
-    def follow(self, life: "Life") -> None:
+    def follow(self, life: Life) -> None:
         """Run the command with the life's current settings, and fail unless it is accepted."""
         for command in self.command.split(" && "):
             problem = _run(life, shlex.split(command), self.message)
@@ -87,7 +87,7 @@ def advice_in(messages: Iterable[str]) -> list[Advice]:
     return list(advice_by_command.values())
 
 
-def _run(life: "Life", words: list[str], message: str) -> str | None:
+def _run(life: Life, words: list[str], message: str) -> str | None:
     """Run a command and return the reason for its failure, or None if it succeeds."""
     world = life.world
     match words:
@@ -146,7 +146,7 @@ def _run(life: "Life", words: list[str], message: str) -> str | None:
     return None
 
 
-def _up(life: "Life", *replaced: str) -> str | None:
+def _up(life: Life, *replaced: str) -> str | None:
     """Run `up`. It may fail for a different reason, but must not be rejected or skip its task."""
     old_ids = {
         life.world.server_named(name) and life.world.server_named(name).id for name in replaced
@@ -157,12 +157,12 @@ def _up(life: "Life", *replaced: str) -> str | None:
     return None
 
 
-def _server(life: "Life", name: str) -> Server | None:
+def _server(life: Life, name: str) -> Server | None:
     """By id, or by its name at Hetzner, which differs from the node's in the model."""
     return life.world.servers.get(name.removeprefix("renamed-"))
 
 
-def _on_server(life: "Life", server: Server, words: list[str]) -> str | None:
+def _on_server(life: Life, server: Server, words: list[str]) -> str | None:
     match words:
         case ["reset"] if not server.on:
             return "the server is off"

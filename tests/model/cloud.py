@@ -250,20 +250,20 @@ class _Servers:
     def __init__(self, world: World) -> None:
         self._world = world
 
-    def get_all(self, *, label_selector: str | None = None) -> "list[_BoundServer]":
+    def get_all(self, *, label_selector: str | None = None) -> list[_BoundServer]:
         if label_selector is None and self._world.listing_refusals > 0:
             self._world.listing_refusals -= 1
             raise APIException("rate_limit_exceeded", "limit reached", None)
         return self._matching(label_selector)
 
-    def _matching(self, label_selector: str | None = None) -> "list[_BoundServer]":
+    def _matching(self, label_selector: str | None = None) -> list[_BoundServer]:
         return [
             _BoundServer(self._world, server)
             for server in (*self._world.servers.values(), *self._world.trials.values())
             if label_selector is None or labels_match(server.labels, label_selector)
         ]
 
-    def get_by_id(self, id_: int) -> "_BoundServer":
+    def get_by_id(self, id_: int) -> _BoundServer:
         self._world.call()
         return _only([server for server in self._matching() if server.id == id_])
 
@@ -389,7 +389,7 @@ class _BoundServer:
         self._load_fields()
         return self
 
-    def delete(self) -> "_Action":
+    def delete(self) -> _Action:
         if self._server.id in self._world.trials:
             self._world.call()
             del self._world.trials[self._server.id]
@@ -397,23 +397,23 @@ class _BoundServer:
             _delete(self._world, SERVER, self._server.id)
         return _Action(self._world)
 
-    def shutdown(self) -> "_Action":
+    def shutdown(self) -> _Action:
         # A hung system ignores the shutdown signal.
         if not self._world.hangs(self._server):
             self._world.stop(self._server, "shut down", permanently=False)
         return _Action(self._world)
 
-    def power_off(self) -> "_Action":
+    def power_off(self) -> _Action:
         self._world.stop(self._server, "powered off", permanently=False)
         return _Action(self._world)
 
-    def power_on(self) -> "_Action":
+    def power_on(self) -> _Action:
         if not self._server.on:
             self._world.touch(self._server.name, "powered on")
             self._world.boot(self._server)
         return _Action(self._world)
 
-    def reset(self) -> "_Action":
+    def reset(self) -> _Action:
         assert self._server.on, "Hetzner resets only servers that run"
         self._world.stop(self._server, "reset at Hetzner", permanently=False)
         self._world.boot(self._server)
@@ -438,7 +438,7 @@ class _BoundServer:
             world.boot(server)
         return SimpleNamespace(action=_Action(world))
 
-    def change_type(self, server_type: Any, *, upgrade_disk: bool) -> "_Action":
+    def change_type(self, server_type: Any, *, upgrade_disk: bool) -> _Action:
         assert not self._server.on, "Hetzner changes only servers that are off"
         assert not upgrade_disk, "a larger disk never shrinks again"
         # The cores of its old type do not count against the limit.

@@ -102,7 +102,7 @@ class Story:
             return str(error)
         return None
 
-    def shrunk(self) -> "Story":
+    def shrunk(self) -> Story:
         """The simplest story found that fails with the same kind of message."""
         kind = (self.failure() or "")[:20]
         for steps in _simpler(self.steps):

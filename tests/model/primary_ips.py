@@ -15,7 +15,7 @@ class PrimaryIps:
     def __init__(self, world: World) -> None:
         self._world = world
 
-    def get_all(self, *, name: str | None = None, label_selector: str = "") -> "list[PrimaryIp]":
+    def get_all(self, *, name: str | None = None, label_selector: str = "") -> list[PrimaryIp]:
         return [
             PrimaryIp(self._world, id_, fields)
             for (type_, id_), fields in self._world.objects.items()
@@ -24,7 +24,7 @@ class PrimaryIps:
             and (not label_selector or labels_match(fields.get("labels") or {}, label_selector))
         ]
 
-    def get_by_id(self, id_: int) -> "PrimaryIp":
+    def get_by_id(self, id_: int) -> PrimaryIp:
         for primary_ip in self.get_all():
             if primary_ip.id == id_:
                 return primary_ip
@@ -43,7 +43,7 @@ class PrimaryIps:
         world.call()
         return SimpleNamespace(primary_ip=self.get_by_id(int(id_)))
 
-    def of(self, server: Server) -> "PrimaryIp | None":
+    def of(self, server: Server) -> PrimaryIp | None:
         """The IP that comes with a worker's server is among the objects only once it is changed."""
         if not server.public:
             return None

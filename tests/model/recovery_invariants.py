@@ -50,7 +50,7 @@ def corrected(spec: ClusterSpec, good: ClusterSpec) -> ClusterSpec:
     return replace(spec, pools=pools, **values(spec, good))
 
 
-def is_unrepairable(life: "Life") -> bool:
+def is_unrepairable(life: Life) -> bool:
     """
     Whether etcd's data is on servers that no command can repair.
 
@@ -72,7 +72,7 @@ def is_unrepairable(life: "Life") -> bool:
     return len(usable) <= len(servers) // 2
 
 
-def converge(life: "Life", spec: ClusterSpec) -> bool:
+def converge(life: Life, spec: ClusterSpec) -> bool:
     """Run `up` with good settings until the cluster is healthy. False if it needs a restore."""
     followed = set[str]()
     has_refreshed = False
@@ -136,7 +136,7 @@ def converge(life: "Life", spec: ClusterSpec) -> bool:
     raise AssertionError(f"up does not converge in {_MAX_RUNS} runs: {life.engine.last.failures}")
 
 
-def _needs_second_run(life: "Life", run: Run) -> bool:
+def _needs_second_run(life: Life, run: Run) -> bool:
     """Whether the run has met a known limit of reverts that precede a node's first update."""
     created = {name for operation, _, name in run.ops if operation == "create"}
     if run.failures and run.failures.keys() <= created:
@@ -148,7 +148,7 @@ def _needs_second_run(life: "Life", run: Run) -> bool:
     return _SECOND_RUN in str(run.failures)
 
 
-def check_advice(life: "Life") -> None:
+def check_advice(life: Life) -> None:
     """
     Follow each command that the last run advised in a copy of the life, and recover from there.
     """
@@ -175,13 +175,13 @@ def check_advice(life: "Life") -> None:
         life_copy.settle()
 
 
-def _has_bad_value(life: "Life") -> bool:
+def _has_bad_value(life: Life) -> bool:
     """Whether the settings have a bad value, or a server still has a bad type."""
     types = [server.type for server in life.world.servers.values()]
     return life.good_spec(full_revert=False) != life.spec or TYPES[BAD] in types
 
 
-def _intermediate_spec(life: "Life", spec: ClusterSpec, run: Run) -> ClusterSpec | None:
+def _intermediate_spec(life: Life, spec: ClusterSpec, run: Run) -> ClusterSpec | None:
     """The settings for an intermediate run that an error describes in prose."""
     errors = " ".join(run.failures.values())
     if advised_count := _IN_STEPS.search(errors) or _SERVER_FIRST.search(errors):
@@ -195,7 +195,7 @@ def _intermediate_spec(life: "Life", spec: ClusterSpec, run: Run) -> ClusterSpec
     return None
 
 
-def _run_intermediate(life: "Life", intermediate: ClusterSpec, failed: Run) -> None:
+def _run_intermediate(life: Life, intermediate: ClusterSpec, failed: Run) -> None:
     """Run `up` with intermediate settings, and remove the obstacles that it names."""
     _end_outage(life)
     if _SERVER_FIRST.search(str(failed.failures)) or _REFRESH in str(life.messages):
@@ -210,7 +210,7 @@ def _run_intermediate(life: "Life", intermediate: ClusterSpec, failed: Run) -> N
             advice.follow(life)
 
 
-def _needs_a_command(life: "Life") -> bool:
+def _needs_a_command(life: Life) -> bool:
     """Whether something is wrong that `up` does not repair by itself."""
     servers = life.world.servers.values()
     return (
@@ -222,7 +222,7 @@ def _needs_a_command(life: "Life") -> bool:
     )
 
 
-def _hangs(life: "Life") -> bool:
+def _hangs(life: Life) -> bool:
     """
     Whether a node hangs that only `oxide replace` or `hcloud server poweroff` brings back.
 
@@ -238,7 +238,7 @@ def _hangs(life: "Life") -> bool:
     return any(world.hangs(replace(server, type=TYPES[0])) for server in hanging)
 
 
-def missing(life: "Life") -> set[str]:
+def missing(life: Life) -> set[str]:
     """The nodes whose server or Node object a user has deleted."""
     world = life.world
     recorded = (
@@ -253,7 +253,7 @@ def missing(life: "Life") -> set[str]:
     return gone | (registered - world.nodes.keys())
 
 
-def unrecorded(life: "Life") -> set[str]:
+def unrecorded(life: Life) -> set[str]:
     """The nodes whose server has left the state, and whose deletion has then failed."""
     ids = {
         resource.id for resource in life.engine.state.resources.values() if resource.type == SERVER
@@ -261,7 +261,7 @@ def unrecorded(life: "Life") -> set[str]:
     return {server.name for server in life.world.servers.values() if server.id not in ids}
 
 
-def _end_outage(life: "Life") -> bool:
+def _end_outage(life: Life) -> bool:
     """Hetzner restarts the hosts that have crashed. False if there are none."""
     dead = [server for server in life.world.servers.values() if server.dead and server.on]
     for server in dead:

@@ -23,7 +23,7 @@ class Step:
     pool: str = ""
     flaw: Flaw | None = None
     """The flaw that the value causes. A setting keeps its first flaw for the whole life."""
-    also: tuple["Step", ...] = ()
+    also: tuple[Step, ...] = ()
     """Further changes in the same run."""
     faults: Faults = NO_FAULTS
     pause: float = 0.0

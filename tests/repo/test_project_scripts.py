@@ -14,9 +14,7 @@ TEMPLATE = ROOT / "template"
 
 WITH_OXIDE = 'case $2 in -m) echo "${0%/bin/*}" "$3" "$4" ;; esac'
 WITHOUT_OXIDE = '[ "$3" != "import oxide_components" ]'
-TOO_OLD = (
-    f'exec "{sys.executable}" -I -S -c "import sys; sys.version_info = (3, 14); $3"'
-)
+TOO_OLD = f'exec "{sys.executable}" -I -S -c "import sys; sys.version_info = (3, 14); $3"'
 VIRTUALENVS = ("my project/.venv", "my project/env", "active", "chosen", "of uv", "of poetry")
 
 

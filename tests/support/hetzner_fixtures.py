@@ -1,7 +1,5 @@
 """An emulator for each test and the official client for it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Steps that most tests of the Hetzner emulator need."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -38,7 +38,7 @@ def responds(address: str) -> bool:
             connection.request("GET", "/")
             with connection.getresponse() as response:
                 return response.status == HTTPStatus.OK
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return False
 
 

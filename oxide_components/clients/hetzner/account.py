@@ -56,7 +56,7 @@ class Account:
         )
 
 
-def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
+def account_of(opts: pulumi.ResourceOptions | None) -> Account:
     """
     Return the Hetzner token and endpoint for a component with these resource options.
 
@@ -82,7 +82,7 @@ def account_of(opts: "pulumi.ResourceOptions | None") -> Account:
     return Account(token=token, endpoint=endpoint, provider=recorded["urn"])
 
 
-def hcloud_provider(opts: "pulumi.ResourceOptions | None") -> "pulumi.ProviderResource | None":
+def hcloud_provider(opts: pulumi.ResourceOptions | None) -> pulumi.ProviderResource | None:
     """Return the hcloud provider set in these options, ignoring the parent's providers."""
     if opts is None:
         return None

@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from hcloud import APIException, Client
 from hcloud.actions import ActionException, ActionFailedException
@@ -13,8 +13,6 @@ from oxide_components.common.private_names import require
 
 from .clock import set_clock
 from .responses import MISSING_FIELD, add_servers_of_volumes, payload_of, require_fields
-
-_T_co = TypeVar("_T_co", covariant=True)
 
 ERRORS: Final = (APIException, ActionException, RequestException)
 """The exceptions that a Hetzner request, or waiting for its action, can raise."""
@@ -91,11 +89,11 @@ def access_fix(error: Exception) -> str | None:
     return None
 
 
-class _ObjectsClient(Protocol[_T_co]):
-    def get_by_id(self, id_: int, /) -> _T_co: ...
+class _ObjectsClient[T](Protocol):
+    def get_by_id(self, id_: int, /) -> T: ...
 
 
-def by_id(part: _ObjectsClient[_T_co], id_: int | str | None) -> _T_co | None:
+def by_id[T](part: _ObjectsClient[T], id_: int | str | None) -> T | None:
     """
     Get a Hetzner object by its ID. `part` is the client for its type, such as `client.servers`.
 

@@ -155,7 +155,7 @@ class KubernetesApi:
         """Return whether the server responds to `/readyz`, and does so with a server error."""
         try:
             status, _ = self.request_to(server, "GET", "/readyz")
-        except (OSError, HTTPError):
+        except OSError, HTTPError:
             return False
         return status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
@@ -323,6 +323,6 @@ def refusal_text(status: int, body: bytes) -> str:
         parsed = json.loads(body)
         causes = (parsed.get("details") or {}).get("causes") or []
         texts = [cause.get("message", "") for cause in causes] or [parsed.get("message", "")]
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         texts = []
     return "; ".join(text.strip() for text in texts if text) or failed_request(f"HTTP {status}")

@@ -69,7 +69,7 @@ class Revision:
         try:
             packed = base64.b64decode(base64.b64decode(self._secret["data"]["release"]))
             release: dict[str, Any] = json.loads(gzip.decompress(packed))
-        except (binascii.Error, OSError, EOFError, zlib.error, ValueError):
+        except binascii.Error, OSError, EOFError, zlib.error, ValueError:
             raise OxideError(
                 "Helm's release history cannot be decoded; inspect it with `helm history`"
             ) from None

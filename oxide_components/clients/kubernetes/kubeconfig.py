@@ -47,7 +47,7 @@ def external_kubeconfig(
         parsed = go_yaml.load(raw)
         authority = parsed["clusters"][0]["cluster"]["certificate-authority-data"]
         user = {"name": user_name, "user": parsed["users"][0]["user"]}
-    except (go_yaml.YAMLError, KeyError, IndexError, TypeError):
+    except go_yaml.YAMLError, KeyError, IndexError, TypeError:
         raise OxideError(_UNREADABLE) from None
     named_hosts = [(cluster_name, first_host or hosts[0][1]), *hosts]
     clusters = []
@@ -82,7 +82,7 @@ def credentials(kubeconfig: str) -> Credentials:
             client_certificate=base64.b64decode(user["client-certificate-data"]),
             client_key=base64.b64decode(user["client-key-data"]),
         )
-    except (go_yaml.YAMLError, KeyError, IndexError, TypeError, ValueError):
+    except go_yaml.YAMLError, KeyError, IndexError, TypeError, ValueError:
         raise OxideError(_UNREADABLE) from None
 
 

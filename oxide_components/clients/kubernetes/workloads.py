@@ -115,7 +115,7 @@ class Workload:
             return max(1, ceil(int(limit.removesuffix("%")) * self.desired / 100))
         return int(limit)
 
-    def reloaded(self, api: KubernetesApi) -> "Workload | None":
+    def reloaded(self, api: KubernetesApi) -> Workload | None:
         raw = api.call("GET", f"{self._path(f'{self.kind.lower()}s')}/{self.name}")
         return Workload(self.kind, raw) if raw else None
 

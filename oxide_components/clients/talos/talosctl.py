@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_problem
@@ -37,8 +37,6 @@ they leave no operation half done.
 
 _STEP = 0.5
 """Seconds between checks for Ctrl-C while waiting for talosctl."""
-
-_T = TypeVar("_T")
 
 
 def write_private(path: Path, text: str) -> None:
@@ -222,7 +220,7 @@ def _run(
         return process.returncode, output, errors
 
 
-def _awaited(wait: Callable[[float], _T], timeout: float) -> _T:
+def _awaited[T](wait: Callable[[float], T], timeout: float) -> T:
     """Call `wait(seconds)` in short steps until it returns, and return its result.
 
     Raises TimeoutExpired after `timeout`, or soon after Ctrl-C.

@@ -56,7 +56,7 @@ def volume_of(resource: Mapping[str, Any]) -> VolumeStatus:
             error=spec.get("errorMessage", ""),
             encryption_provider=spec.get("encryptionProvider", ""),
         )
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         raise TalosError("talosctl get volumestatus: a volume has no ID or phase") from None
 
 

@@ -25,16 +25,16 @@ class Finding:
     next_step: str
     severity: Severity = Severity.PROBLEM
 
-    def masked(self) -> "Finding":
+    def masked(self) -> Finding:
         return replace(self, problem=publishable(self.problem))
 
-    def after(self, command: str | None) -> "Finding":
+    def after(self, command: str | None) -> Finding:
         """Return the finding with a command that has to precede its next step, if there is one."""
         if not command:
             return self
         return replace(self, next_step=f"first run `{command}`, then {self.next_step}")
 
-    def as_consequence(self, *, when: bool) -> "Finding":
+    def as_consequence(self, *, when: bool) -> Finding:
         return Consequence(**vars(self)) if when else self
 
 

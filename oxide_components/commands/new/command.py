@@ -86,7 +86,7 @@ def new(request: Request) -> None:
     _check_arguments(request)
     try:
         draft, steps = _valid_config(request)
-    except (EOFError, KeyboardInterrupt):
+    except EOFError, KeyboardInterrupt:
         print("\nNothing was created.")
         raise KeyboardInterrupt from None
     with _removed_on_failure(project):

@@ -47,6 +47,6 @@ def existing_config(file: Path, project: str) -> dict[str, Any]:
         return {}
     try:
         config = dict(value_at(go_yaml.load(file.read_bytes()), "config") or {})
-    except (go_yaml.YAMLError, TypeError, ValueError):
+    except go_yaml.YAMLError, TypeError, ValueError:
         raise OxideError(f"{file} is not a valid stack file; correct or remove it") from None
     return {short_key(str(key), project): value for key, value in config.items() if value != ""}

@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.clients.pulumi_errors import PulumiError, with_size_advice
@@ -14,8 +14,6 @@ from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.components.machine_config.dry_run import strings_in
 from oxide_components.engine.properties import is_known, load
-
-_P = TypeVar("_P")
 
 _FRAME: Final = re.compile(r"^(error: )?(\S+ resource '\S+' has a problem: )?")
 """Matches the prefix that Pulumi adds to an error message."""
@@ -48,7 +46,7 @@ class Step:
         is_skipped = self.is_retained or self.is_deleted_with
         return (self.op == "delete" or self.is_replacement) and not is_skipped
 
-    def both(self, kind: type[_P]) -> tuple[_P | None, _P | None]:
+    def both[P](self, kind: type[P]) -> tuple[P | None, P | None]:
         """
         Return the resource's old and new properties as instances of the dataclass `kind`.
 

@@ -51,7 +51,7 @@ class Rollout:
     node_timeout: float
 
     @classmethod
-    def of(cls, cluster: RecordedCluster) -> "Rollout":
+    def of(cls, cluster: RecordedCluster) -> Rollout:
         roster = next(iter(cluster.inputs("Roster")), {})
         return cls(
             max_unavailable=int(roster.get("max_unavailable") or ChangeInputs.max_unavailable),

@@ -313,7 +313,7 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
         is_all = False
     try:
         steps = json.loads(text)["steps"]
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         # The output has no steps: there is nothing to create, or the program failed early. If it
         # failed, the `pulumi up` at the end of the recovery reports the error.
         return [], is_all

@@ -51,7 +51,7 @@ class Request:
         given = [flag for flag, is_set in flags.items() if is_set]
         return " ".join(["oxide replace", *self.nodes, *given, *more])
 
-    def without(self, names: Sequence[str]) -> "Request":
+    def without(self, names: Sequence[str]) -> Request:
         return replace(self, nodes=[name for name in self.nodes if name not in names])
 
 

@@ -77,7 +77,7 @@ class RecordedNode:
 class RecordedCluster:
     """One cluster, also read from the resources, because a failed run keeps the old outputs."""
 
-    def __init__(self, outputs: Mapping[str, Any], state: "_State") -> None:
+    def __init__(self, outputs: Mapping[str, Any], state: _State) -> None:
         self.outputs = current_outputs(state.deployment, outputs)
         self.stack = state.stack
         self.deployment = state.deployment

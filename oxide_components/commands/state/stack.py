@@ -138,7 +138,7 @@ def _may_ask() -> bool:
 def is_confirmed(verb: str) -> bool:
     try:
         return input(f"Type yes to run `pulumi {verb}` with these changes: ").strip() == "yes"
-    except (EOFError, KeyboardInterrupt):
+    except EOFError, KeyboardInterrupt:
         print()
         return False
 

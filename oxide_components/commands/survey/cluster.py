@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from enum import StrEnum
 from threading import Thread
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 from hcloud import Client
@@ -37,8 +37,6 @@ from .deadlines import TimedApi, TimedTalosctl
 from .hetzner import Servers, prices_of, servers_of
 from .nodes import NodeReport, NodeSurvey, check_health, check_logs
 from .workloads import Backups, Component, backups_of, components_of, is_settling, uncertified_nodes
-
-_T = TypeVar("_T")
 
 THOROUGH_TIMEOUT: Final = 10.0
 """Seconds that `oxide diagnose` and `oxide plan --refresh` wait for a first response."""
@@ -243,7 +241,7 @@ class Survey:
     def _left(self) -> float:
         return self._start + self._timeout + _AFTER_ANSWER - time.monotonic()
 
-    def _submit(self, call: Callable[[], _T]) -> Future[_T]:
+    def _submit[T](self, call: Callable[[], T]) -> Future[T]:
         self._calls.append(future := self._threads.submit(call))
         return future
 
@@ -310,7 +308,7 @@ class Survey:
             Topic.CONDITIONS, lambda: unmet_conditions(api, self._conditions)
         )
 
-    def _try(self, topic: Topic, ask: Callable[[], _T]) -> _T | None:
+    def _try[T](self, topic: Topic, ask: Callable[[], T]) -> T | None:
         try:
             return ask()
         except (OxideError, *ERRORS) as error:

@@ -40,7 +40,7 @@ class Restore:
     """If not, `time` is the present, so that every worker is outdated."""
 
     @classmethod
-    def unrecorded(cls) -> "Restore":
+    def unrecorded(cls) -> Restore:
         return cls(time=hetzner_time().replace(microsecond=0), is_recorded=False)
 
     def __str__(self) -> str:

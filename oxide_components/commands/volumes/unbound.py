@@ -138,7 +138,7 @@ class UnboundVolume:
         claim = self.claim or labelled_claim(self.volume)
         return f"was created for PVC {claim} on {_creation_time(self.volume)}, but that PVC {state}"
 
-    def rivals(self) -> list["UnboundVolume"]:
+    def rivals(self) -> list[UnboundVolume]:
         """Return the other volumes that could have the PVC's data."""
         label = labelled_claim(self.volume)
         volumes = filter(is_of_driver, self.comparison.hetzner.volumes.values())

@@ -80,7 +80,7 @@ def _expiry(pattern: re.Pattern[str], config: str) -> datetime | None:
     return certificate.not_valid_after_utc if certificate else None
 
 
-def _certificate(pattern: re.Pattern[str], config: str) -> "Certificate | None":
+def _certificate(pattern: re.Pattern[str], config: str) -> Certificate | None:
     if not (match := pattern.search(config)):
         return None
     # The import is slow, and most runs read no date.

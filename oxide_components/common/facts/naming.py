@@ -6,11 +6,9 @@ Hetzner resources rely on.
 import hashlib
 import re
 from collections.abc import Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from .hetzner_limits import SERVICE_LABEL
-
-_Value = TypeVar("_Value")
 
 TYPE_CLUSTER: Final = "oxide:index:Cluster"
 TYPE_TALOS_SECRETS: Final = "oxide:index:TalosSecrets"
@@ -243,7 +241,7 @@ def api_load_balancer_name(cluster: str) -> str:
     return f"{cluster}-api"
 
 
-def in_turn(values: Sequence[_Value], index: int) -> _Value:
+def in_turn[Value](values: Sequence[Value], index: int) -> Value:
     """
     Return the entry of `values` for the server with this 1-based `index` in its pool. The values
     are assigned round-robin.

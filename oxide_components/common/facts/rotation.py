@@ -45,7 +45,7 @@ class Stage(NamedTuple):
     last_pass: Pass = Pass.DROP
 
     @classmethod
-    def parse(cls, text: object) -> "Stage":
+    def parse(cls, text: object) -> Stage:
         """
         Parse the value of the node annotation `oxide/ca`, such as `2-accept`.
 

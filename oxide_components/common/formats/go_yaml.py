@@ -77,7 +77,7 @@ class _Loader(_Parser):
     See `resolve` in internal/libyaml/resolver.go of yaml/go-yaml, version 4.
     """
 
-    yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}  # noqa: RUF012
+    yaml_implicit_resolvers: dict[str | None, list[tuple[str, re.Pattern[str]]]] = {}  # noqa: RUF012
 
     def construct_document(self, node: yaml.Node) -> Any:
         """

@@ -35,7 +35,7 @@ def always_refreshes(directory: Path) -> bool:
     file = find_project_file(directory)
     try:
         return file is not None and value_at(read_project(file), "options.refresh") == "always"
-    except (OSError, OxideError):
+    except OSError, OxideError:
         return False
 
 

@@ -210,5 +210,5 @@ def _public_key(secrets: Mapping[str, Any], path: str) -> Any:
             return x509.load_pem_x509_certificate(pem).public_key()
         # Talos uses the nonstandard PEM label "ED25519 PRIVATE KEY".
         return load_pem_private_key(pem.replace(b"ED25519 ", b""), None).public_key()
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         return None

@@ -4,7 +4,6 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from types import MappingProxyType
 from typing import Any
 
 import pulumi
@@ -40,7 +39,7 @@ def helm_release(
     opts: pulumi.ResourceOptions,
     timeout: int = RELEASE_TIMEOUT,
     max_history: int = 5,
-    shared_secrets: Mapping[str, bool] = MappingProxyType({}),
+    shared_secrets: Mapping[str, bool] = frozendict(),
     take_ownership: bool = False,
     check: ValuesCheck = lambda _: (),
 ) -> kubernetes.helm.v3.Release:

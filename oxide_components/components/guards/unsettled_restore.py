@@ -7,7 +7,6 @@ Once that stop has ended, it still refuses each object whose old volume waits fo
 import asyncio
 from collections.abc import Callable
 from functools import cache
-from typing import TypeVar
 
 import pulumi
 
@@ -23,15 +22,13 @@ from oxide_components.provider.bootstrap.waiting_volumes import WaitingVolume, w
 
 from .new_claims import Refusal, claim_pattern, claim_refusal
 
-_Result = TypeVar("_Result")
-
 
 def unless_unsettled(
     gate: ApiGate, cluster_name: str, kubeconfig: pulumi.Output[str], account: Account
 ) -> pulumi.ResourceHookBinding:
     """Return a hook that stops the creation of objects while a restore has lost volumes."""
 
-    async def looked_up(lookup: Callable[[ApiGateProps], _Result]) -> _Result | None:
+    async def looked_up[Result](lookup: Callable[[ApiGateProps], Result]) -> Result | None:
         text = await kubeconfig.future()
         if not text or is_offline():
             return None

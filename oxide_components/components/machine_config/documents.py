@@ -95,7 +95,7 @@ class ClusterFacts(Ranges):
     """Trim the filesystems once a week. Needs Talos 1.14. Default: false."""
 
 
-def facts_of(settings: "Settings", talos_version: pulumi.Input[str]) -> ClusterFacts:
+def facts_of(settings: Settings, talos_version: pulumi.Input[str]) -> ClusterFacts:
     """Return the cluster-wide values for machine configs, computed from a stack's settings."""
     plan = settings.address_plan
     addresses = plan.control_plane_addresses(settings.control_planes)

@@ -190,7 +190,7 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
         documents = [
             document for document in documents if document["kind"] == "CustomResourceDefinition"
         ]
-    except (go_yaml.YAMLError, TypeError, KeyError):
+    except go_yaml.YAMLError, TypeError, KeyError:
         raise OxideError(f"{_shown(manifest)} is not a file of Kubernetes objects") from None
     if not documents:
         raise OxideError(f"{_shown(manifest)} contains no CustomResourceDefinition")

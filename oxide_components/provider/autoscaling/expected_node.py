@@ -62,7 +62,7 @@ class ExpectedNode:
 
 
 def expected_node(
-    config: "ClusterConfig", pool: "WorkerPoolConfig", machine_config: str
+    config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str
 ) -> dict[str, Any]:
     """Return the labels and taints of a pool's new nodes, as a serialized `ExpectedNode`."""
     return {
@@ -71,9 +71,7 @@ def expected_node(
     }
 
 
-def _labels(
-    config: "ClusterConfig", pool: "WorkerPoolConfig", machine_config: str
-) -> dict[str, str]:
+def _labels(config: ClusterConfig, pool: WorkerPoolConfig, machine_config: str) -> dict[str, str]:
     architecture = ARCHITECTURES[pool.architecture]
     labels = {
         # Set by the kubelet. Kubernetes adds the beta names.

@@ -11,7 +11,7 @@ _LONGEST_GAP: Final = 8 * 366
 def last_due(schedule: str, before: datetime) -> datetime | None:
     """Return the last run up to `before` of a UTC schedule that `cron_schedule` has normalized."""
     fields = schedule.split()
-    minutes, hours, days, months, weekdays = map(_values, fields, _RANGES)
+    minutes, hours, days, months, weekdays = map(_values, fields, _RANGES, strict=True)
     # If both the day and the weekday are restricted, cron runs on either.
     matches = all if "*" in (fields[2], fields[4]) else any
     times = sorted((time(hour, minute) for hour in hours for minute in minutes), reverse=True)

@@ -68,6 +68,6 @@ def _decrypts(provider: str, key: bytes, ciphertext: bytes) -> bool:
         else:
             cipher = Cipher(algorithms.AES(key), modes.CBC(ciphertext[:_AES_BLOCK]))
             plaintext = cipher.decryptor().update(ciphertext[_AES_BLOCK:])
-    except (CryptoError, ValueError):
+    except CryptoError, ValueError:
         return False
     return plaintext.startswith(_OBJECT_START)

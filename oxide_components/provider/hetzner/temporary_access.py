@@ -57,7 +57,7 @@ class Access:
         """An unreadable label counts as expired."""
         try:
             return datetime.fromtimestamp(int(self.firewall.labels[_LABEL_EXPIRY]), UTC)
-        except (KeyError, ValueError, OverflowError, OSError):
+        except KeyError, ValueError, OverflowError, OSError:
             return datetime.fromtimestamp(0, UTC)
 
     @property

@@ -49,7 +49,7 @@ class Protection:
     fix: str = "set it to true"
     shows_input: bool = False
     """Whether `compare` returns a part of the input, which may be a secret."""
-    is_on: Callable[["Settings"], object] = lambda _: False
+    is_on: Callable[[Settings], object] = lambda _: False
     """For `reminders`. Set it if an update records the source before it changes the cluster."""
 
 
@@ -352,7 +352,7 @@ def update_warnings(
                 yield _warning(protection, SECRET_TEXT if is_hidden else shown)
 
 
-def enabled(settings: "Settings") -> list[str]:
+def enabled(settings: Settings) -> list[str]:
     """Return the settings of the enabled protections that `reminders` covers."""
     return [entry.setting for entry in (*PROTECTIONS, _FIRST_WORKER) if entry.is_on(settings)]
 

@@ -142,7 +142,7 @@ def _parsed(config: str) -> list[Any]:
         documents = go_yaml.load_all(config)
         # Reject recursive anchors, which are valid YAML.
         json.dumps(documents, default=str)
-    except (go_yaml.YAMLError, ValueError, RecursionError):
+    except go_yaml.YAMLError, ValueError, RecursionError:
         # Omit the parser's message: it quotes the input, which may be a secret.
         raise OxideError("a machine config is not valid YAML; correct the config patches") from None
     return documents

@@ -98,7 +98,7 @@ class Masks:
         """Return a machine config with `[secret]` in place of each secret."""
         return _finished(self._masked(load_documents(text), self._is_secret, self._is_secret_key))
 
-    def diff(self, live: str, desired: str, earlier: "Masks") -> list[str]:
+    def diff(self, live: str, desired: str, earlier: Masks) -> list[str]:
         """
         Return the hunks of a unified diff from the `live` to the `desired` config, with secrets
         masked. A secret that changes still shows up as a changed line.

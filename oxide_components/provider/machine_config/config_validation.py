@@ -16,7 +16,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import asdict, replace
 from functools import cache
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from oxide_components.clients.talos.config_errors import Rejection, rejections_in
 from oxide_components.clients.talos.talosctl import (
@@ -95,9 +95,6 @@ class ValidatedProps(HistoryProps):
     """
 
 
-_P = TypeVar("_P", bound=ValidatedProps)
-
-
 def packed_profiles(profiles: Sequence[NodeProfile]) -> str:
     """
     Serialize and compress `NodeProfile` objects, for the property `ValidatedProps.node_profiles`.
@@ -115,7 +112,7 @@ def unpacked_profiles(packed: str) -> list[NodeProfile]:
     return [load(NodeProfile, fields) for fields in json.loads(unpack(packed))] if packed else []
 
 
-def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
+def with_validation_state[P: ValidatedProps](olds: ValidatedProps | None, news: P) -> P:
     """
     Return a resource's new inputs (`news`), and record in them whether validation has to be
     postponed.
@@ -128,7 +125,7 @@ def with_validation_state(olds: ValidatedProps | None, news: _P) -> _P:
     return news
 
 
-def with_default_encryption(news: _P) -> _P:
+def with_default_encryption[P: ValidatedProps](news: P) -> P:
     """Add the encryption of the system disk to the profiles, if the cluster has it by default."""
     is_unset = ENCRYPTED_DISKS not in (news.choices or {})
     is_default = ENCRYPTED_DISKS in (news.safe_defaults or ())

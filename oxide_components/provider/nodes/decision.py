@@ -6,7 +6,6 @@ The decision: a pure function from the view of a cluster to the next action.
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeAlias
 
 from oxide_components.common.facts.nodes import WantedNode, recreation_command
 from oxide_components.provider.machine_config.config_diff import summary
@@ -17,7 +16,7 @@ from .journal import Do
 from .steps import TAKE_OUT, config_changes, needs_system, needs_type, restarts, steps
 from .view import REPAIRS, REPLACEMENTS, RESTARTS, RETURNS, ClusterView, Goal, NodeView, Power
 
-Need: TypeAlias = Do | str | None
+type Need = Do | str | None
 """An action, the reason to stop, or None if there is nothing to do."""
 
 

@@ -37,7 +37,7 @@ class NodeInfo(TypedDict):
     """IP address for reaching the node: its public IP, or its private IP if it has no public
     one.
     """
-    server: "hcloud.Server"
+    server: hcloud.Server
     """The Hetzner server resource, for use in `depends_on`."""
     names: NotRequired[Sequence[pulumi.Resource]]
     """The reverse DNS resources of the node's public IPs. Default: none."""

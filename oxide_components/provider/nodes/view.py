@@ -66,7 +66,7 @@ class NodeView:
     is_skipped: bool = False
     goal: Goal | None = None
     """None if the node has no turn."""
-    recorded: "NodeView | None" = None
+    recorded: NodeView | None = None
     """The node as the preview saw it. None if the preview allowed for any change."""
     previewed: PreviewedHealth | None = None
     """None if the preview could not see the node."""

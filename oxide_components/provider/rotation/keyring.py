@@ -55,7 +55,7 @@ class Keyring:
     """
 
     @classmethod
-    def load(cls, text: str) -> "Keyring":
+    def load(cls, text: str) -> Keyring:
         stored = json.loads(text)
         return cls(stage=Stage.parse(stored["stage"]), new=stored["new"], old=stored["old"])
 
@@ -63,7 +63,7 @@ class Keyring:
         return json.dumps({"stage": str(self.stage), "new": self.new, "old": self.old})
 
     @classmethod
-    def create(cls, generation: int, old: Keys | None) -> "Keyring":
+    def create(cls, generation: int, old: Keys | None) -> Keyring:
         """
         Return a keyring with newly generated CAs and client certificates.
 
@@ -78,7 +78,7 @@ class Keyring:
         stage = Stage(generation, Pass.ACCEPT if old else Pass.DROP)
         return cls(stage=stage, new=new, old=old).renewed()
 
-    def advanced(self) -> "Keyring":
+    def advanced(self) -> Keyring:
         """
         Return a copy of this keyring for the next of the CA rotation's three steps. If that is the
         last step, the copy no longer has the old CAs.
@@ -86,7 +86,7 @@ class Keyring:
         stage = self.stage._replace(last_pass=Pass(self.stage.last_pass + 1))
         return replace(self, stage=stage, old=self.old if stage.is_rotating else None)
 
-    def renewed(self) -> "Keyring":
+    def renewed(self) -> Keyring:
         """
         Return a copy of this keyring in which missing client certificates, and those that expire
         soon, are newly issued.

@@ -134,5 +134,5 @@ def _exported_deployment(engine: EngineCommand) -> dict[str, Any]:
             command, stdin=subprocess.DEVNULL, capture_output=True, check=True, timeout=_TIMEOUT
         )
         return json.loads(export.stdout).get("deployment") or {}
-    except (OSError, ValueError, subprocess.SubprocessError):
+    except OSError, ValueError, subprocess.SubprocessError:
         return {}

@@ -46,7 +46,7 @@ _CSI_DRIVER: Final = _Installation(
 )
 
 
-def duplicate_problems(settings: "Settings", config: Sequence[Document]) -> Iterator[Problem]:
+def duplicate_problems(settings: Settings, config: Sequence[Document]) -> Iterator[Problem]:
     """`config` has the documents of the control planes' patches."""
     for installation, setting in _installations(settings).items():
         reason = f"installs {installation.name}, which conflicts with the one of {setting}"
@@ -59,7 +59,7 @@ def duplicate_problems(settings: "Settings", config: Sequence[Document]) -> Iter
                 yield unless_recorded(document.problem(path, installation.name, reason, fix))
 
 
-def _installations(settings: "Settings") -> dict[_Installation, str]:
+def _installations(settings: Settings) -> dict[_Installation, str]:
     """Return what Oxide installs, each with a setting that asks for it."""
     enabled = {}
     if settings.talos.given("signed_kubelet_certificates") is True:

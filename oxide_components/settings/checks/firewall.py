@@ -33,7 +33,7 @@ _DOCUMENTATION: Final = tuple(
 )
 
 
-def admin_problems(settings: "Settings") -> Iterator[Problem]:
+def admin_problems(settings: Settings) -> Iterator[Problem]:
     if settings.admin_cidrs is not None:
         yield from admin_cidr_problems(
             # Replace `current` with an example IPv4 address, so that the other entries keep their
@@ -46,7 +46,7 @@ def admin_problems(settings: "Settings") -> Iterator[Problem]:
 
 
 @only_warns
-def example_address_problems(settings: "Settings") -> Iterator[Problem]:
+def example_address_problems(settings: Settings) -> Iterator[Problem]:
     """Warn if only addresses from examples may reach the APIs, which are served over IPv4."""
     cidrs = settings.fixed_admin_cidrs
     if settings.allows_current or not settings.network.public_control_planes:
@@ -60,7 +60,7 @@ def example_address_problems(settings: "Settings") -> Iterator[Problem]:
         yield Problem("adminCidrs", ", ".join(map(str, networks)), reason, fix, level=WARNING)
 
 
-def opening_problems(settings: "Settings") -> Iterator[Problem]:
+def opening_problems(settings: Settings) -> Iterator[Problem]:
     rules = settings.firewall.rules
     ports = settings.firewall.worker_ports
     yield from rule_problems(rules)
@@ -148,13 +148,13 @@ def _range_problems(setting: str, cidrs: Sequence[object]) -> Iterator[Problem]:
 
 
 @check
-def rule_problems(rules: Sequence["ExtraRule"]) -> Iterator[Problem]:
+def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
     """Yield the errors of each of the user's firewall rules, checked on its own."""
     for index, extra in enumerate(rules):
         yield from _entry_problems(f"{_KEY}[{index}]", extra)
 
 
-def valid_rules(rules: Sequence["ExtraRule"], role: "Role") -> tuple[Rule, ...]:
+def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
     """
     Return the user's firewall rules for control planes or for workers.
 
@@ -172,7 +172,7 @@ def valid_rules(rules: Sequence["ExtraRule"], role: "Role") -> tuple[Rule, ...]:
 
 
 @check
-def _entry_problems(path: str, extra: "ExtraRule") -> Iterator[Problem]:
+def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
     if len(extra.description) > (most := hetzner_limits.MAX_RULE_DESCRIPTION):
         reason = f"is longer than {most} characters"
         yield Problem(f"{path}.description", show(extra.description), reason, "shorten it")
@@ -197,10 +197,10 @@ def _entry_problems(path: str, extra: "ExtraRule") -> Iterator[Problem]:
 
 
 def firewall_problems(
-    role: "Role",
+    role: Role,
     admin_cidrs: Sequence[str],
     ports: Mapping[str, int],
-    extra: Sequence["ExtraRule"],
+    extra: Sequence[ExtraRule],
     *,
     allow_public: bool,
 ) -> Iterator[Problem]:
@@ -278,7 +278,7 @@ def _duplicates(own: Sequence[Rule], opened: Mapping[str, Rule]) -> Iterator[Pro
             yield Problem(key, value, reason, "remove one of them")
 
 
-def too_many(role: "Role", rules: Sequence[Rule], setting: str = _KEY) -> Iterator[Problem]:
+def too_many(role: Role, rules: Sequence[Rule], setting: str = _KEY) -> Iterator[Problem]:
     """Yield errors if a firewall's rules, including Oxide's own, exceed Hetzner's limits."""
     if len(rules) > (most := hetzner_limits.MAX_RULES_PER_FIREWALL):
         reason = (

@@ -74,7 +74,7 @@ def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> 
 
 
 @only_warns
-def toleration_warnings(addon: Chart, settings: "Settings") -> Iterator[Problem]:
+def toleration_warnings(addon: Chart, settings: Settings) -> Iterator[Problem]:
     """Warn if the user's tolerations miss a taint that the nodes of this cluster have."""
 
     def dropped(

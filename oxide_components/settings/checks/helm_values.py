@@ -156,7 +156,7 @@ Tests for Helm values that disable a safeguard or break a feature, by release na
 Each release has the name of its official chart.
 """
 
-_OWNED: Final[Mapping[str, tuple[str, str, Callable[["Settings"], object]]]] = {
+_OWNED: Final[Mapping[str, tuple[str, str, Callable[[Settings], object]]]] = {
     "hcloud-cloud-controller-manager": (
         "env.HCLOUD_LOAD_BALANCERS_PRIVATE_SUBNET_IP_RANGE",
         "is set by Oxide from network.workerSubnet, so that a destroy can find the load "
@@ -208,7 +208,7 @@ def contradictions(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[Pr
         yield Problem(at, show(value), reason, harm.fix)
 
 
-def own_cilium_values(settings: "Settings") -> dict[str, Any]:
+def own_cilium_values(settings: Settings) -> dict[str, Any]:
     """
     Return Oxide's own Helm values for Cilium, without the user's values.
 
@@ -223,7 +223,7 @@ def own_cilium_values(settings: "Settings") -> dict[str, Any]:
     )
 
 
-def cilium_agent_problems(settings: "Settings") -> Iterator[Problem]:
+def cilium_agent_problems(settings: Settings) -> Iterator[Problem]:
     """Yield problems for values that stop Cilium's agents or do not fit the nodes' network."""
     cilium = settings.cilium
     own = own_cilium_values(settings)
@@ -265,7 +265,7 @@ def _locked(values: Mapping[str, Any], modes: CiliumModes) -> Iterator[tuple[str
 
 
 def user_weaknesses(
-    release: str, values: Mapping[str, Any], settings: "Settings"
+    release: str, values: Mapping[str, Any], settings: Settings
 ) -> Iterator[Problem]:
     """
     Yield problems for the user's values of a Helm release that disable a safeguard, such as network

@@ -101,7 +101,7 @@ def named_patches(setting: str, texts: Sequence[str], *, secret: bool = False) -
     ]
 
 
-def node_profiles(settings: "Settings") -> list[NodeProfile]:
+def node_profiles(settings: Settings) -> list[NodeProfile]:
     """Return the profiles of the control planes and of each pool that can have nodes."""
     lists = settings.talos.patches
     network = settings.network
@@ -138,6 +138,6 @@ def node_profiles(settings: "Settings") -> list[NodeProfile]:
     return profiles
 
 
-def _admin_cidrs(settings: "Settings") -> tuple[str, ...]:
+def _admin_cidrs(settings: Settings) -> tuple[str, ...]:
     is_detected = settings.allows_current or settings.given("admin_cidrs") is None
     return settings.fixed_admin_cidrs + ((ANY_ADDRESS,) if is_detected else ())

@@ -40,7 +40,7 @@ already contains the defaults, so the checks would report them as duplicates. Ap
 first prevents that.
 """
 
-_OF_SETTINGS: Final[dict[str, Callable[["Settings"], object]]] = {
+_OF_SETTINGS: Final[dict[str, Callable[[Settings], object]]] = {
     "{kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}\n---\n"
     "{kind: VolumeConfig, name: EPHEMERAL, encryption: {provider: luks2}}": (
         lambda settings: settings.talos.disk_encryption
@@ -109,7 +109,7 @@ def finished_config_problems(config: str, *, is_worker: bool) -> Iterator[Proble
     yield from (problem for problem in problems if not problem.is_warning)
 
 
-def node_problems(settings: "Settings") -> Iterator[Problem]:
+def node_problems(settings: Settings) -> Iterator[Problem]:
     """
     Yield the problems of the combined patches and firewall rules of the control planes and of each
     pool.
@@ -143,16 +143,16 @@ def node_problems(settings: "Settings") -> Iterator[Problem]:
         )
 
 
-def _routes_with_bpf(settings: "Settings") -> bool:
+def _routes_with_bpf(settings: Settings) -> bool:
     agent = Agent(merge(own_cilium_values(settings), settings.cilium.values))
     return agent.has("enable-bpf-masquerade") and not agent.has("enable-host-legacy-routing")
 
 
-def _services_patch(settings: "Settings") -> str:
+def _services_patch(settings: Settings) -> str:
     return f"cluster: {{network: {{serviceSubnets: [{settings.service_cidr}]}}}}"
 
 
-def _hosts_patch(settings: "Settings") -> str:
+def _hosts_patch(settings: Settings) -> str:
     plan = settings.address_plan
     addresses = plan.control_plane_addresses(
         min(settings.control_planes, plan.control_plane_capacity)

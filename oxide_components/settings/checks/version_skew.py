@@ -28,7 +28,7 @@ _Table = Mapping[Minor, tuple[Minor, ...]]
 """The allowed Kubernetes versions, by minor version of Talos or Cilium."""
 
 
-def version_problems(settings: "Settings") -> Iterator[Problem]:
+def version_problems(settings: Settings) -> Iterator[Problem]:
     """
     Yield errors if the Talos, Kubernetes and Cilium versions in the settings are incompatible.
 

@@ -162,7 +162,7 @@ def _is_distinctive(key: str, value: Any) -> bool:
 def _keys_of(value: Any) -> Collection[str]:
     try:
         mapping = json.loads(value) if isinstance(value, str) else value
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ()
     return mapping if isinstance(mapping, Mapping) else ()
 

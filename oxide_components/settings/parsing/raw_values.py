@@ -78,7 +78,7 @@ def _parsed(text: str) -> Any:
         return json.loads(json.dumps(go_yaml.load(text)))
     except go_yaml.LimitError as error:
         raise ParseError(str(error), "make it smaller") from None
-    except (go_yaml.YAMLError, ValueError, TypeError, AttributeError):
+    except go_yaml.YAMLError, ValueError, TypeError, AttributeError:
         return text
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from oxide_components.common.formats.go_yaml import MAX_KEYS
 from oxide_components.common.formats.paths import as_text
@@ -30,8 +30,6 @@ from .changed_numbers import changed_number, changed_numbers
 from .overrides import Overrides
 from .raw_values import ParseError, shaped, single, structure, unquoted_date
 from .report import AN_OUTPUT, Report
-
-_Record = TypeVar("_Record")
 
 _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
 """
@@ -114,7 +112,7 @@ class Reader(Report):
         except ParseError as error:
             return self._invalid(key, raw, error)
 
-    def record(self, path: str, values: dict[str, Any], kind: type[_Record]) -> _Record:
+    def record[Record](self, path: str, values: dict[str, Any], kind: type[Record]) -> Record:
         """Parse a mapping into the dataclass `kind`, and report unknown keys."""
         declared = {setting.key: setting for setting in settings_of(cast(type, kind))}
         if self.is_in_code(path):

@@ -115,13 +115,13 @@ class Setting(NamedTuple):
         return "object" if is_dataclass(origin) else kinds.get(origin, "string")
 
     @property
-    def entry(self) -> "Setting":
+    def entry(self) -> Setting:
         """The declaration of one item of this list or mapping. It has no name and no default."""
         hint = get_args(self.type)[0 if self.kind == "array" else 1]
         return Setting("", "", *unwrapped(hint), MISSING)
 
     @property
-    def members(self) -> tuple["Setting", ...]:
+    def members(self) -> tuple[Setting, ...]:
         """The nested settings if this setting is a dataclass, otherwise an empty tuple."""
         return settings_of(cast(Any, self.type)) if is_dataclass(self.type) else ()
 
@@ -222,7 +222,7 @@ def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:
             reason = str(error)
         except TypeError:
             reason = "a mapping with a key that is not a string"
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             reason = "a circular reference, or a value that is too long"
         raise ConfigError([f"{title}:{name}: contains {reason}; use a plain value"])
     # Treat None as not set.

@@ -8,14 +8,11 @@ parse error rejects the configuration, and all checks run again once the Outputs
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import Any, Final, NamedTuple, ParamSpec, Self, TypeVar
+from typing import Any, Final, NamedTuple, Self
 
 from oxide_components.errors import Problem
 
 from .declaration import outputs_in
-
-_Asked = ParamSpec("_Asked")
-_T = TypeVar("_T")
 
 
 class Placeholder:
@@ -86,7 +83,7 @@ class SettingsGroup:
         return type(self)(**{**vars(self), **changes})
 
 
-def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
+def known[T](value: Callable[[], T], otherwise: T = INVALID) -> T:
     """
     Call `value` and return its result. Return `otherwise` instead if the call reads a setting that
     has a placeholder.
@@ -97,14 +94,16 @@ def known(value: Callable[[], _T], otherwise: _T = INVALID) -> _T:
         return otherwise
 
 
-def check(found_by: Callable[_Asked, Iterator[Problem]]) -> Callable[_Asked, Iterator[Problem]]:
+def check[**Asked](
+    found_by: Callable[Asked, Iterator[Problem]],
+) -> Callable[Asked, Iterator[Problem]]:
     """
     Decorate a validation check, so that it stops without an error when it reads a setting that
     has a placeholder.
     """
 
     @wraps(found_by)
-    def until_invalid(*args: _Asked.args, **options: _Asked.kwargs) -> Iterator[Problem]:
+    def until_invalid(*args: Asked.args, **options: Asked.kwargs) -> Iterator[Problem]:
         with suppress(InvalidSettingError):
             yield from found_by(*args, **options)
 

@@ -1,7 +1,5 @@
 """The Hetzner emulator: a deleted load balancer stays attached until its action finishes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

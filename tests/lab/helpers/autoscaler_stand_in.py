@@ -163,7 +163,7 @@ def _run(stack: Stack, ended: threading.Event, failures: list[str]) -> None:
             if program is None or program.pod != pod["metadata"]["uid"]:
                 program = _program_of(stack, pod)
             _scale(program, stack)
-        except (requests.ConnectionError, AssertionError):
+        except requests.ConnectionError, AssertionError:
             # The cluster does not exist yet or was deleted, so there is no pod.
             program = None
         except (APIException, ActionException, PermissionError, LookupError) as error:

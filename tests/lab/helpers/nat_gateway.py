@@ -1,7 +1,5 @@
 """A typical NAT gateway: a server with a public IP that is the target of the default route."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import IPv4Network
 

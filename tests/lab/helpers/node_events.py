@@ -1,7 +1,5 @@
 """The ordered events of a stack's nodes. `lab.node_events` lists the kinds."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from lab.node_events import Event as Event

@@ -1,7 +1,5 @@
 """A separate lab-node daemon and a cluster on it, driven with the real talosctl and kubectl."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal
@@ -10,7 +8,7 @@ import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 import yaml
@@ -31,9 +29,6 @@ ENDPOINT = "api.demo.internal"
 NETWORK = "10.0.0.0/21"
 
 
-T = TypeVar("T")
-
-
 STEP_TIMEOUT = 180.0
 """
 Timeout of any step in seconds, sized for a busy machine. Only Cilium's startup on real nodes has
@@ -41,7 +36,9 @@ its own.
 """
 
 
-def eventually(expectation: str, probe: Callable[[], T | None], seconds: float = STEP_TIMEOUT) -> T:
+def eventually[T](
+    expectation: str, probe: Callable[[], T | None], seconds: float = STEP_TIMEOUT
+) -> T:
     """Wait until `probe` returns a true value. It is retried if it raises."""
     deadline = time.monotonic() + seconds
     last: object = None

@@ -2,8 +2,6 @@
 Obstacles to a destroy, a node removal or a new node, with the official client on the emulator.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

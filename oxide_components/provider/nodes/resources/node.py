@@ -176,7 +176,7 @@ class Node(
         rollout: ChangeInputs,
         system: WantedSystem,
         opts: pulumi.ResourceOptions,
-    ) -> "Node":
+    ) -> Node:
         drift = node.get("lacks", pulumi.Output.from_input(ServerDrift()))
         properties = NodeProps(
             **vars(node_inputs(node, rollout)),

@@ -124,7 +124,7 @@ class NodeConfig(Resource[NodeConfigProps], life_cycle=NodeConfigLifeCycle):
     @classmethod
     def of(
         cls, node: NodeInfo, cluster_name: str, system: WantedSystem, opts: pulumi.ResourceOptions
-    ) -> "NodeConfig":
+    ) -> NodeConfig:
         properties = NodeConfigProps(
             cluster_name=cluster_name,
             node_name=cast_input(node["name"]),

@@ -70,7 +70,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         pool = _whole_pool(props)
         try:
             remove_nodes(pool, props, recorded=props.control_planes)
-        except (ProtectedError, LeftBehindError):
+        except ProtectedError, LeftBehindError:
             raise
         except UnmetConditionError as error:
             raise OxideError(f"{error}. {OF_REMOVED_POOL}") from None

@@ -20,7 +20,7 @@ class FakeBalancer:
         self.refusal: Exception | None = None
 
     @property
-    def load_balancers(self) -> "FakeBalancer":
+    def load_balancers(self) -> FakeBalancer:
         """Return itself as the client for load balancers."""
         return self
 
@@ -31,17 +31,17 @@ class FakeBalancer:
         ]
         return [*servers, SimpleNamespace(type="ip", server=None)]
 
-    def get_all(self) -> "list[FakeBalancer]":
+    def get_all(self) -> list[FakeBalancer]:
         if self.refusal is not None:
             raise self.refusal
         return [self]
 
-    def remove_target(self, target: Any) -> "FakeBalancer":
+    def remove_target(self, target: Any) -> FakeBalancer:
         self._actions.append(f"leave {target.server.id}")
         self.server_ids.remove(target.server.id)
         return self
 
-    def add_target(self, target: Any) -> "FakeBalancer":
+    def add_target(self, target: Any) -> FakeBalancer:
         assert target.use_private_ip
         self._actions.append(f"join {target.server.id}")
         if target.server.id in self.server_ids:

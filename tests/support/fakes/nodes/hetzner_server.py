@@ -1,7 +1,7 @@
 """A fake Hetzner server for a node of the fake cluster."""
 
 from datetime import UTC, datetime
-from types import MappingProxyType, SimpleNamespace
+from types import SimpleNamespace
 from typing import Any
 
 from hcloud import APIException
@@ -44,7 +44,7 @@ class FakeServer:
     id = 11
     created = datetime(2025, 1, 1, tzinfo=UTC)
     public_net = None
-    protection = MappingProxyType({})
+    protection = frozendict()
 
     def __init__(self, cluster: FakeCluster, name: str, server_type: str = "cpx21") -> None:
         self._cluster = cluster
@@ -65,24 +65,24 @@ class FakeServer:
         self.offers = ServerTypes()
 
     @property
-    def servers(self) -> "FakeServer":
+    def servers(self) -> FakeServer:
         """Return itself as the client for servers."""
         return self
 
     @property
-    def server_types(self) -> "ServerTypes":
+    def server_types(self) -> ServerTypes:
         return self.offers
 
-    def get_all(self, label_selector: str | None = None) -> list["FakeServer"]:
+    def get_all(self, label_selector: str | None = None) -> list[FakeServer]:
         """The server has none of a cluster's labels, so only its ID finds it."""
         return [] if label_selector else [self]
 
-    def get_by_id(self, server_id: int) -> "FakeServer":
+    def get_by_id(self, server_id: int) -> FakeServer:
         assert int(server_id) in (10, 11, 12)
         self.lookup_count += 1
         return self
 
-    def update(self, *, labels: dict[str, str]) -> "FakeServer":
+    def update(self, *, labels: dict[str, str]) -> FakeServer:
         self.labels = labels
         return self
 
@@ -95,26 +95,26 @@ class FakeServer:
             self._failing = None
             raise failing
 
-    def shutdown(self) -> "FakeServer":
+    def shutdown(self) -> FakeServer:
         self._cluster.actions.append(f"shut down {self._name}")
         if self.shuts_down:
             self._cluster.alive.pop(self._address)
             self._cluster.clock.after(5, self._off)
         return self
 
-    def power_off(self) -> "FakeServer":
+    def power_off(self) -> FakeServer:
         self._cluster.actions.append(f"power off {self._name}")
         self._cluster.alive.pop(self._address, None)
         self._off()
         return self
 
-    def power_on(self) -> "FakeServer":
+    def power_on(self) -> FakeServer:
         assert self.status == "off"
         self._cluster.actions.append(f"power on {self._name}")
         self._on()
         return self
 
-    def change_type(self, server_type: Any, *, upgrade_disk: bool) -> "FakeServer":
+    def change_type(self, server_type: Any, *, upgrade_disk: bool) -> FakeServer:
         assert self.status == "off"
         assert not upgrade_disk, "a larger disk closes the way back"
         if isinstance(self.refusal, ActionFailedException):

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from functools import cached_property
 from pathlib import Path
-from types import MappingProxyType, SimpleNamespace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -32,13 +32,13 @@ class RemovalCluster(FakeCluster):
 
     protected: frozenset[str] = frozenset()
     """Names of the servers with deletion protection."""
-    renamed: Mapping[str, str] = MappingProxyType({})
+    renamed: Mapping[str, str] = frozendict()
     """The new names of renamed servers, by node name."""
     hetzner_is_down = False
     """Whether listing the servers fails."""
-    hetzner_objects: Mapping[str, list[Any]] = MappingProxyType({})
+    hetzner_objects: Mapping[str, list[Any]] = frozendict()
     """The cluster's other Hetzner objects, keyed by client attribute, such as `primary_ips`."""
-    foreign_servers: Mapping[int, str] = MappingProxyType({})
+    foreign_servers: Mapping[int, str] = frozendict()
     """Names of servers outside the cluster, by ID."""
 
     @cached_property

@@ -6,7 +6,7 @@ Properties pass through the wire format, which turns numbers into floats and dro
 
 import asyncio
 from collections.abc import Awaitable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf import struct_pb2
 from pulumi.runtime import rpc
@@ -16,8 +16,6 @@ from oxide_components.engine.resource import ENDPOINT, TOKEN, Resource
 from oxide_components.engine.servicer import Servicer
 from oxide_components.plugin import Components, load_life_cycles
 from tests.support.fakes.pulumi.dict_life_cycle import this_run
-
-_R = TypeVar("_R")
 
 
 class FailedError(Exception):
@@ -136,7 +134,7 @@ class Engine:
         response = self._run_rpc(self._plugin.Diff(request, _Context()))
         return bool(response.changes == provider_pb2.DiffResponse.DIFF_SOME)
 
-    def _run_rpc(self, call: Awaitable[_R], inputs: dict[str, Any] | None = None) -> _R:
+    def _run_rpc[R](self, call: Awaitable[R], inputs: dict[str, Any] | None = None) -> R:
         # Avoid `asyncio.run`, which would unset the event loop that other tests' programs use.
         loop = asyncio.new_event_loop()
         try:
@@ -175,7 +173,7 @@ class _Context:
         raise _AbortedError(text, recorded)
 
 
-async def _awaited(call: Awaitable[_R]) -> _R:
+async def _awaited[R](call: Awaitable[R]) -> R:
     return await call
 
 

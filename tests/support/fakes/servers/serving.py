@@ -6,13 +6,10 @@ from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 from threading import Thread
-from typing import TypeVar
-
-Server = TypeVar("Server", bound=HTTPServer)
 
 
 @contextmanager
-def serving(server: Server) -> Iterator[Server]:
+def serving[Server: HTTPServer](server: Server) -> Iterator[Server]:
     """Run the server while the block runs."""
     thread = Thread(target=server.serve_forever, args=(0.01,), daemon=True)
     thread.start()

@@ -38,7 +38,7 @@ class Cluster:
         self.lists = lists
         self.requested_paths: list[str] = []
 
-    def __call__(self, _kubeconfig: str, timeout: float) -> "Cluster":
+    def __call__(self, _kubeconfig: str, timeout: float) -> Cluster:
         assert timeout < 10, "a preview waits for it"
         return self
 

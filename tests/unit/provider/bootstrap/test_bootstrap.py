@@ -91,7 +91,7 @@ class FakeHetzner:
     all: ClassVar[list[Any]] = []
 
     @property
-    def servers(self) -> "FakeHetzner":
+    def servers(self) -> FakeHetzner:
         return self
 
     def get_all(self, **_selector: Any) -> list[Any]:
