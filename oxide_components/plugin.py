@@ -36,6 +36,10 @@ from .engine.oxide_version import VERSION
 from .engine.properties import Properties
 from .engine.run import Run
 from .engine.servicer import Servicer
+lazy from .programs.languages import construct, package_schema
+lazy from .provider.identity import protections
+lazy from .provider.resource_types import LIFE_CYCLES
+lazy from .provider.teardown import early_refusal, unguarded_destroy
 
 _GRPC_OPTIONS: Final = (
     ("grpc.max_receive_message_length", 400 * 1024 * 1024),
@@ -62,13 +66,9 @@ class Components(Provider):
 
     @property
     def schema(self) -> str:  # type: ignore[override]
-        from .programs.languages import package_schema
-
         return json.dumps(package_schema(VERSION))
 
     def construct(self, name: str, resource_type: str, inputs: Any, options: Any = None) -> Any:
-        from .programs.languages import construct
-
         return construct(name, resource_type, inputs, options)
 
 
@@ -79,29 +79,21 @@ def load_life_cycles() -> LifeCycles:
     The import is half of the plugin's start time. It is deferred because the engine starts no other
     plugin until this one has responded.
     """
-    from .provider.resource_types import LIFE_CYCLES
-
     return LIFE_CYCLES
 
 
 def update_warnings(kind: str, olds: Properties, news: Properties) -> Iterable[str]:
-    """Return the warnings for a change of inputs. The import is deferred like the handlers'."""
-    from .provider.identity import protections
-
+    """Return the warnings for a change of inputs."""
     return protections.update_warnings(kind, vars(olds), vars(news))
 
 
 def check_deletion(props: Properties) -> None:
-    """Raise if a destroy would fail halfway. The import is deferred like the handlers'."""
-    from .provider.teardown import unguarded_destroy
-
+    """Raise if a destroy would fail halfway."""
     unguarded_destroy.check_deletion(props)
 
 
 def check_destroy(provider_urn: str, run: Run) -> None:
-    """Raise if a destroy would be refused later. The import is deferred like the handlers'."""
-    from .provider.teardown import early_refusal
-
+    """Raise if a destroy would be refused later."""
     early_refusal.check_destroy(provider_urn, run)
 
 

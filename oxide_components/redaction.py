@@ -6,6 +6,8 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from typing import Any
 
+lazy import yaml
+
 _PLAIN_TEXT = re.compile(r"[\w./:@=,+-]+")
 _SHOWN_LENGTH = 80
 _SEARCHED_LENGTH = 8000
@@ -106,9 +108,6 @@ def on_one_line(text: str) -> str:
 
 def unknown_keys(text: str) -> list[tuple[tuple[str, ...], Any]]:
     """Return the path and value of each key that a Talos error lists as unknown."""
-    # `oxide --version` imports this module, and should not wait for YAML.
-    import yaml
-
     _, *quoted = _UNKNOWN_KEYS.split(text.partition("diff:")[0], maxsplit=1)
     # The error quotes the unknown keys as YAML. That YAML cannot be parsed if other text follows
     # it.

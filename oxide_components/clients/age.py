@@ -4,6 +4,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+lazy import pyrage
+
 from oxide_components.errors import OxideError
 
 
@@ -13,8 +15,6 @@ class WrongKeyError(OxideError):
 
 def decrypt(encrypted: Path, keys: Sequence[Any]) -> Path:
     """Decrypt a file into its directory. Raise WrongKeyError, or OxideError if it is damaged."""
-    import pyrage
-
     plain = encrypted.with_name("plain")
     try:
         pyrage.decrypt_file(str(encrypted), str(plain), keys)

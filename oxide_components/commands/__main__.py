@@ -18,6 +18,12 @@ from oxide_components.errors import OxideError
 
 from .command_line import parse
 from .output.streams import filtered_output, unfiltered_stdout
+lazy from . import manual
+lazy from .access import NO_ACCESS
+lazy from .completion import completion_script
+lazy from .dispatch import run_at_hetzner
+lazy from .init.command import init
+lazy from .stack_schema import schema_of_project
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -34,8 +40,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except KeyboardInterrupt:
         code = 130
     if code and argv[:1] == ["access"] and not sys.stdout.isatty():
-        from .access import NO_ACCESS
-
         print(NO_ACCESS)
     return code
 
@@ -62,28 +66,18 @@ def _run(args: argparse.Namespace) -> int:
     if args.command == "docs":
         _docs(" ".join(args.page))
     elif args.command == "init":
-        from .init.command import init
-
         init()
     elif args.command == "schema":
-        from .stack_schema import schema_of_project
-
         _write(schema_of_project(Path.cwd()))
     elif args.command == "completion":
-        from .completion import completion_script
-
         _write(completion_script(args.shell))
     else:
-        from .dispatch import run_at_hetzner
-
         return run_at_hetzner(args)
     return 0
 
 
 @unfiltered_stdout()
 def _docs(citation: str) -> None:
-    from . import manual
-
     if not citation:
         _write(manual.contents())
     elif sys.stdout.isatty():

@@ -6,10 +6,29 @@ import sys
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 from oxide_components.clients.pulumi_errors import PulumiError, explanation
 from oxide_components.errors import OxideError
+lazy from oxide_components.provider.hetzner.server_types import is_stock_ignored
 
 from .advice import for_stack
 from .output.streams import print_unfiltered
 from .state.stack import PulumiCli
+lazy from .access import access, secrets
+lazy from .config import config
+lazy from .diagnose import diagnose
+lazy from .firewall.command import close_firewall, open_firewall
+lazy from .move_in import move_in
+lazy from .new.command import Request as NewRequest
+lazy from .new.command import new
+lazy from .plan.command import plan
+lazy from .reconnect.command import Request as ReconnectRequest
+lazy from .reconnect.command import reconnect
+lazy from .recovery.recover import recover
+lazy from .replace.command import Request as ReplaceRequest
+lazy from .replace.command import replace_nodes
+lazy from .state.stack_secrets import hide_stack_secrets
+lazy from .status import status
+lazy from .verify.command import Request as VerifyRequest
+lazy from .verify.command import verify
+lazy from .volume_passphrase import save_passphrase
 
 
 def run_at_hetzner(args: argparse.Namespace) -> int:
@@ -21,18 +40,11 @@ def run_at_hetzner(args: argparse.Namespace) -> int:
 
 
 def _run(args: argparse.Namespace) -> int:
-    """
-    Run the subcommand in the parsed arguments, and return its exit code. Modules that are slow to
-    import are imported only by the subcommand that needs them.
-    """
+    """Run the subcommand in the parsed arguments, and return its exit code."""
     if args.command == "new":
-        from .new.command import Request, new
-
-        new(Request(**{key: value for key, value in vars(args).items() if key != "command"}))
+        new(NewRequest(**{key: value for key, value in vars(args).items() if key != "command"}))
         return 0
     if args.command == "move-in":
-        from .move_in import move_in
-
         print_unfiltered(move_in(args.file, args.node))
         return 0
     commands = {
@@ -53,8 +65,6 @@ def _run(args: argparse.Namespace) -> int:
     try:
         # These two quote nothing from the cluster, and must work even if the config is unreadable.
         if args.command not in ("access", "secrets"):
-            from .state.stack_secrets import hide_stack_secrets
-
             # A broken stack file must not keep a firewall open.
             hide_stack_secrets(pulumi, needs_config=args.command != "firewall")
         return commands[args.command](pulumi, args)
@@ -65,8 +75,6 @@ def _run(args: argparse.Namespace) -> int:
 
 
 def _access(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .access import access
-
     print_unfiltered(access(pulumi))
     if sys.stdout.isatty():
         hint = '# To run these lines in this shell: eval "$(oxide access)"'
@@ -75,8 +83,6 @@ def _access(pulumi: PulumiCli, args: argparse.Namespace) -> int:
 
 
 def _plan(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .plan.command import plan
-
     return plan(
         pulumi,
         markdown=args.markdown,
@@ -87,15 +93,10 @@ def _plan(pulumi: PulumiCli, args: argparse.Namespace) -> int:
 
 
 def _config(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .config import config
-
     return config(pulumi, args.node, diff=args.diff, out=args.out, show_secrets=args.show_secrets)
 
 
 def _secrets(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .access import secrets
-    from .volume_passphrase import save_passphrase
-
     if args.volumes:
         save_passphrase(pulumi)
     else:
@@ -104,8 +105,6 @@ def _secrets(pulumi: PulumiCli, args: argparse.Namespace) -> int:
 
 
 def _firewall(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .firewall.command import close_firewall, open_firewall
-
     if args.action == "open":
         open_firewall(pulumi, args.address, args.hours)
     else:
@@ -114,33 +113,24 @@ def _firewall(pulumi: PulumiCli, args: argparse.Namespace) -> int:
 
 
 def _recover(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .recovery.recover import recover
-
     return recover(pulumi, confirmed=args.yes)
 
 
 def _check(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .diagnose import diagnose
-    from .status import status
-
     if args.command == "status":
         return status(pulumi, as_json=args.json, timeout=args.timeout)
     return diagnose(pulumi, as_json=args.json)
 
 
 def _verify(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .verify.command import Request, verify
-
-    request = Request(skip=args.skip, billed=args.billed, image=args.image, age_key=args.age_key)
+    request = VerifyRequest(
+        skip=args.skip, billed=args.billed, image=args.image, age_key=args.age_key
+    )
     return verify(pulumi, request, as_json=args.json)
 
 
 def _replace(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from oxide_components.provider.hetzner.server_types import is_stock_ignored
-
-    from .replace.command import Request, replace_nodes
-
-    request = Request(
+    request = ReplaceRequest(
         nodes=list(dict.fromkeys(args.node)),
         confirmed=args.yes,
         new_server=args.new_server,
@@ -152,8 +142,8 @@ def _replace(pulumi: PulumiCli, args: argparse.Namespace) -> int:
 
 
 def _reconnect(pulumi: PulumiCli, args: argparse.Namespace) -> int:
-    from .reconnect.command import Request, reconnect
-
     volumes = list(dict.fromkeys(args.volume))
-    request = Request(volumes=volumes, after_restore=args.after_restore, confirmed=args.yes)
+    request = ReconnectRequest(
+        volumes=volumes, after_restore=args.after_restore, confirmed=args.yes
+    )
     return reconnect(pulumi, request)

@@ -6,6 +6,9 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Final, NamedTuple
 
+lazy from rich.console import Console
+lazy from rich.syntax import Syntax
+
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
 from oxide_components.redaction import show
@@ -100,9 +103,6 @@ def sections(page: str) -> dict[str, str]:
 
 def print_highlighted(markdown: str) -> None:
     """Add only colours. Rendering would break long commands into lines, and hide link targets."""
-    from rich.console import Console
-    from rich.syntax import Syntax
-
     text = Syntax(markdown, "markdown", theme="ansi_dark").highlight(markdown)
     Console().print(text, soft_wrap=True, end="")
 

@@ -15,6 +15,7 @@ from typing import Final
 
 from .output.streams import printable, unfiltered_stdout
 from .report_blocks import Block, Line, Styled, Table
+lazy from .colored import print_colored
 
 _WIDTH: Final = 120
 """The width to use if the output is not a terminal."""
@@ -26,9 +27,6 @@ def print_report(blocks: Iterable[Block]) -> None:
     """Print a report whose messages have passed `publishable`."""
     blocks = [*map(_printable_block, blocks)]
     if sys.stdout.isatty() and not os.getenv("NO_COLOR") and os.getenv("TERM") != "dumb":
-        # `rich` is slow to import.
-        from .colored import print_colored
-
         print_colored(blocks, _terminal_width())
     else:
         print(plain_text(blocks), flush=True)

@@ -1,6 +1,7 @@
 """Verifies that other Python packages still have the private APIs on which Oxide relies."""
 
 from typing import Any
+lazy from importlib.metadata import version
 
 from pulumi import Output, Resource, RunError
 
@@ -15,8 +16,6 @@ class UnsupportedVersionError(OxideError, RunError):
     """
 
     def __init__(self, package: str, name: str) -> None:
-        from importlib.metadata import version
-
         super().__init__(
             f"{package} {version(package)} has changed or removed {name}, which Oxide uses; "
             f"install the version of {package} that Oxide's requirements.txt names"

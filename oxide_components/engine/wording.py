@@ -7,6 +7,7 @@ import pulumi
 
 from oxide_components.errors import Form, reads_stack
 from oxide_components.own_command import spelled
+lazy from oxide_components.settings.argument_messages import with_arguments
 
 from .resource import PACKAGE
 
@@ -18,9 +19,6 @@ def worded(message: str, urn: str | None = None, *, form: Form) -> str:
     """Return a message with the commands and setting names that work in the project of `urn`."""
     message = spelled(message)
     if form != "stack":
-        # The settings' declarations would slow down the start of the plugin.
-        from oxide_components.settings.argument_messages import with_arguments
-
         message = with_arguments(message, form)
     if not reads_stack(form):
         return message

@@ -13,6 +13,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
+lazy from pulumi import UNKNOWN, Output, get_project, get_root_directory, get_stack
+lazy from pulumi.runtime import config as runtime
+
 from oxide_components.clients.hetzner.account import Account, account_of
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 from oxide_components.common.facts.firewall_rules import CURRENT, normalise
@@ -37,6 +40,7 @@ from .schema.charts import OFFICIAL
 from .schema.declaration import SECRET, from_program, outputs_in
 from .schema.invalid_values import INVALID, Resolved, known
 from .schema.settings import SETTINGS_BY_KEY, Settings
+lazy from .outputs import validated_later
 
 if TYPE_CHECKING:
     import pulumi
@@ -110,8 +114,6 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
 
         Unlike with `input_of`, `read` can use `known` to do without a value that is unknown.
         """
-        from pulumi import UNKNOWN
-
         if self.late is None:
             return read(self)
         unknown: Any = UNKNOWN
@@ -119,8 +121,6 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
 
     def stored(self, key: str, address: str) -> pulumi.Input[str]:
         """Make the chart name or URL of the setting `key` a secret if it may have credentials."""
-        from pulumi import Output
-
         is_secret_url = key in self.secret_keys and "://" in address and address not in OFFICIAL
         has_credentials = without_credentials(address) != address
         return Output.secret(address) if is_secret_url or has_credentials else address
@@ -139,8 +139,6 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
 
         Raises one ConfigError that lists all problems, including unknown keys.
         """
-        from pulumi import get_project, get_root_directory, get_stack
-
         config, secrets = _runtime_config()
         foreign_keys = _keys_in("oxide", config) & SETTINGS_BY_KEY.keys()
         if foreign_keys and source.name != "oxide":
@@ -339,8 +337,6 @@ def _in_two_passes(
     config = validate(arguments, had_outputs={}, earlier=None)
     if not outputs_in(arguments):
         return config
-    from .outputs import validated_later
-
     validate_again = partial(validate, earlier=config.catalogue)
     argument_of = partial(with_arguments, form=config.form)
     late = validated_later(config, arguments, validate_again, title, argument_of)
@@ -442,8 +438,6 @@ def _plain_token_warnings() -> Iterator[Problem]:
 
 def _runtime_config() -> tuple[dict[str, Any], set[str]]:
     """Return the program's config values by full key, and the set of secret keys."""
-    from pulumi.runtime import config as runtime
-
     # No public function lists the keys that were set with `set_config`.
     require("pulumi", runtime, "CONFIG")
 

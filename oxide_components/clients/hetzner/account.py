@@ -3,10 +3,11 @@
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
-if TYPE_CHECKING:
-    import pulumi
+lazy import pulumi
+lazy from pulumi.output import Unknown
+lazy from pulumi.runtime.rpc import UNKNOWN
 
 _SERVER: Final = "hcloud:index/server:Server"
 
@@ -26,8 +27,6 @@ class Account:
         """
         Whether the token and endpoint are known. In a preview, they can be unresolved outputs.
         """
-        from pulumi.runtime.rpc import UNKNOWN
-
         return UNKNOWN not in (self.token, self.endpoint)
 
     @property
@@ -64,10 +63,6 @@ def account_of(opts: pulumi.ResourceOptions | None) -> Account:
     variables are not read, so that their values do not end up in the state. A token or endpoint
     that a preview does not know yet is returned as Pulumi's placeholder for unknown values.
     """
-    import pulumi
-    from pulumi.output import Unknown
-    from pulumi.runtime.rpc import UNKNOWN
-
     provider = hcloud_provider(opts) or (opts and opts.parent and opts.parent.get_provider(_SERVER))
     if not provider:
         config = pulumi.Config("hcloud")

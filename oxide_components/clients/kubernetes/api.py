@@ -15,6 +15,7 @@ from urllib.parse import quote
 from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
 from urllib3.exceptions import TimeoutError as RequestTimeoutError
+lazy from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
 
 from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.private_files import private_file
@@ -290,8 +291,6 @@ def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
     A proxy only tunnels the connection, so TLS is end to end.
     """
     # Use the `requests` library: the standard library does not support CIDRs in NO_PROXY.
-    from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
-
     if not (proxy := get_environ_proxies(server).get("https")):
         return PoolManager(ssl_context=context, maxsize=_KEPT_CONNECTIONS)
     proxy = prepend_scheme_if_needed(proxy, "http")

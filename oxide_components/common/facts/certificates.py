@@ -3,10 +3,9 @@
 import base64
 import re
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from cryptography.x509 import Certificate
+lazy from cryptography import x509
 
 NOTICE: Final = timedelta(days=28)
 """
@@ -80,12 +79,9 @@ def _expiry(pattern: re.Pattern[str], config: str) -> datetime | None:
     return certificate.not_valid_after_utc if certificate else None
 
 
-def _certificate(pattern: re.Pattern[str], config: str) -> Certificate | None:
+def _certificate(pattern: re.Pattern[str], config: str) -> x509.Certificate | None:
     if not (match := pattern.search(config)):
         return None
-    # The import is slow, and most runs read no date.
-    from cryptography import x509
-
     try:
         return x509.load_pem_x509_certificate(base64.b64decode(match[1]))
     except ValueError:

@@ -7,6 +7,11 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+lazy import pyrage
+lazy from cryptography import x509
+lazy from cryptography.exceptions import UnsupportedAlgorithm
+lazy from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
 from . import go_yaml
 from .patch_text import flaw
 from .paths import value_at
@@ -95,9 +100,6 @@ def public_key(value: object) -> str | None:
 
     Return None unless the string has exactly one valid public key and no private key.
     """
-    # Import late: few stacks have an age key.
-    import pyrage
-
     keys = _PUBLIC.findall(value) if isinstance(value, str) else []
     if len(keys) != 1 or _PRIVATE.search(str(value)):
         return None
@@ -115,8 +117,6 @@ def private_keys(file: str) -> list[Any]:
 
     Raises ValueError if there is none. The message never quotes the file.
     """
-    import pyrage
-
     text, _ = read_text(file)
     lines = [line for line in text.splitlines() if not line.lstrip("\"' \t;").startswith("#")]
     try:
@@ -199,11 +199,6 @@ def _public_key(secrets: Mapping[str, Any], path: str) -> Any:
 
     `path` is the dotted path of the entry, whose value is Base64-encoded PEM.
     """
-    # Import late: few stacks have a secrets file.
-    from cryptography import x509
-    from cryptography.exceptions import UnsupportedAlgorithm
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key
-
     try:
         pem = base64.b64decode("".join(str(value_at(secrets, path)).split()), validate=True)
         if path.endswith(".crt"):

@@ -8,6 +8,8 @@ import threading
 from collections.abc import Iterator
 from pathlib import Path
 
+lazy from filelock import FileLock, Timeout
+
 from oxide_components.errors import OxideError
 
 from .progress import comes_true, log_progress
@@ -71,9 +73,6 @@ def _last_sign_of_life(path: Path) -> int:
 
 @contextlib.contextmanager
 def _file_lock(path: Path) -> Iterator[None]:
-    # Import late: filelock is slow to import, and a preview does not need it.
-    from filelock import FileLock, Timeout
-
     with _guard:
         lock = FileLock(path, mode=0o600, thread_local=False, is_singleton=True)
 

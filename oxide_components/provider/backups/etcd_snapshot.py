@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated
 
+lazy import pyrage
+
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.private_files import SCRATCH_PREFIX, scratch_directory
@@ -106,8 +108,6 @@ def _hide_from_git(directory: Path) -> None:
 def _upload(file: Path, bucket: Bucket, scratch: Path) -> str:
     """Upload a snapshot and return its URL. Encrypt it first if the bucket has an age key."""
     if key := bucket.get("age_public_key"):
-        import pyrage
-
         encrypted = scratch / f"{file.name}.age"
         pyrage.encrypt_file(str(file), str(encrypted), [pyrage.x25519.Recipient.from_str(key)])
         file = encrypted

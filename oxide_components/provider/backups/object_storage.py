@@ -7,6 +7,11 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+lazy import boto3
+lazy from boto3.exceptions import RetriesExceededError
+lazy from botocore.config import Config
+lazy from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
+
 from oxide_components.errors import OxideError
 from oxide_components.settings.etcd_snapshots import Bucket
 
@@ -77,12 +82,6 @@ def _parts(address: str) -> tuple[str, str]:
 @contextmanager
 def _client(bucket: Bucket, address: str) -> Iterator[Any]:
     """Yield an S3 client. Raise S3 errors as OxideError, with `address` but no credentials."""
-    # Import lazily: boto3 takes half a second to load.
-    import boto3
-    from boto3.exceptions import RetriesExceededError
-    from botocore.config import Config
-    from botocore.exceptions import BotoCoreError, ClientError, NoCredentialsError
-
     try:
         yield boto3.session.Session().client(
             "s3",

@@ -12,6 +12,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final
 
+lazy from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+lazy from nacl.exceptions import CryptoError
+lazy from nacl.secret import SecretBox
+
 _ENCRYPTED_VALUE: Final = re.compile(
     rb"\x2a(?P<size>[\x80-\xff]{0,3}[\x00-\x7f])"
     rb"(?P<prefix>k8s:enc:(?P<provider>secretbox|aescbc):v1:[^:]{1,64}:)"
@@ -57,11 +61,6 @@ def _mapped(file: str) -> Iterator[mmap.mmap]:
 
 
 def _decrypts(provider: str, key: bytes, ciphertext: bytes) -> bool:
-    # Import late: only a restore needs them.
-    from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
-    from nacl.exceptions import CryptoError
-    from nacl.secret import SecretBox
-
     try:
         if provider == "secretbox":
             plaintext = SecretBox(key).decrypt(ciphertext)

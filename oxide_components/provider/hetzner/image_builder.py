@@ -16,6 +16,7 @@ from hcloud.actions import ActionFailedException
 from hcloud.images import BoundImage
 from hcloud.servers import BoundServer
 from hcloud.ssh_keys import BoundSSHKey
+lazy import paramiko
 
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import (
@@ -38,6 +39,8 @@ from oxide_components.common.process.progress import (
 from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import catalogue_of
+lazy from oxide_components.clients.hetzner import rescue_system
+lazy from oxide_components.clients.hetzner.rescue_system import is_rejected_download, run_script
 
 from .ownership import with_uid_label
 from .project import Project
@@ -264,9 +267,6 @@ def _remove_helpers(
 
 def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
     """Build the snapshot, with a second builder if the first does not reach the rescue system."""
-    # Import late: paramiko is slow to import, and most runs build no image.
-    from oxide_components.clients.hetzner import rescue_system
-
     try:
         return _build(hetzner, source, location)
     except rescue_system.NoRescueSystemError as error:
@@ -288,8 +288,6 @@ def _create(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
 
 
 def _build(hetzner: Client, source: TalosSource, location: str) -> BoundImage:
-    import paramiko
-
     source.tell("starting a temporary server")
     private_key = paramiko.ECDSAKey.generate()
     public_key = f"{private_key.get_name()} {private_key.get_base64()}"
@@ -381,9 +379,6 @@ def _offers(hetzner: Client, architecture: str, location: str) -> list[tuple[str
 
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
     """Write the Talos image to the server's disk."""
-    # Import late: `rescue_system` imports paramiko, which is slow to import.
-    from oxide_components.clients.hetzner.rescue_system import is_rejected_download, run_script
-
     writes = partial(source.tell, "writing the image to the server's disk")
     if problem := run_script(server, private_key, source.script, source.urn, writes):
         fix = "Run `pulumi up` again"

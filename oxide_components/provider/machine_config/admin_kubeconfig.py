@@ -5,6 +5,7 @@ import base64
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import OxideError
+lazy from oxide_components.clients.talos.key_pairs import new_client
 
 from .config_diff import documents_by_name
 
@@ -15,8 +16,6 @@ def admin_kubeconfig(config: str) -> str:
 
     During a CA rotation, the kubeconfig trusts both the old and the new CA.
     """
-    from oxide_components.clients.talos.key_pairs import new_client
-
     main = documents_by_name(config).get("", {})
     authority = value_at(main, "cluster.ca") or {}
     if not authority.get("key"):

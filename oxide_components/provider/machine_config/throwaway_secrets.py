@@ -3,6 +3,8 @@
 from collections.abc import Mapping
 from typing import Any
 
+lazy from oxide_components.clients.talos.key_pairs import new_authority
+
 
 def throwaway_secrets() -> Mapping[str, Any]:
     """
@@ -11,9 +13,6 @@ def throwaway_secrets() -> Mapping[str, Any]:
     The CA in them is real and newly generated, because Talos signs certificates with the CA when it
     generates a config.
     """
-    # Import lazily: few previews need it.
-    from oxide_components.clients.talos.key_pairs import new_authority
-
     authority = new_authority("preview", "preview")
     authorities = dict.fromkeys(("etcd", "k8s", "k8s_aggregator", "os"), authority)
     return {

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from oxide_components.common.facts.rotation import ANNOTATION, Pass, Stage
 from oxide_components.common.formats import go_yaml
+lazy from oxide_components.clients.talos.key_pairs import needs_renewal, new_authority, new_client
 
 Keys = Mapping[str, Mapping[str, str]]
 """
@@ -71,8 +72,6 @@ class Keyring:
         of a rotation from these to the new CAs. If `old` is None, the keyring is for a new cluster,
         and no rotation is in progress.
         """
-        from oxide_components.clients.talos.key_pairs import new_authority
-
         name = f"generation {generation}"
         new = {key: new_authority(owner, name) for key, owner in AUTHORITIES.items()}
         stage = Stage(generation, Pass.ACCEPT if old else Pass.DROP)
@@ -141,8 +140,6 @@ class Keyring:
 
 
 def _with_clients(keys: Keys) -> Keys:
-    from oxide_components.clients.talos.key_pairs import needs_renewal, new_client
-
     renewed = {
         f"{authority}_client": new_client(keys[authority], group)
         for authority, group in _CLIENTS.items()

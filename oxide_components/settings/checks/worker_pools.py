@@ -20,6 +20,7 @@ from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.schema.declaration import from_program, outputs_in
 from oxide_components.settings.schema.invalid_values import Resolved, check, known
 from oxide_components.settings.schema.settings import RolloutSettings, Settings, WorkerPoolConfig
+lazy from oxide_components.settings.outputs import validated_later
 
 from .fallback_types import architecture_problem
 from .hetzner_labels import hetzner_label_problems
@@ -48,8 +49,6 @@ def read_pool(name: str, args: Mapping[str, Any]) -> WorkerPoolConfig:
     given = from_program(title, args)
     pool = read(given, {})
     if outputs_in(given):
-        from oxide_components.settings.outputs import validated_later
-
         validated_later(pool, given, read, title)
     return pool
 

@@ -30,6 +30,7 @@ from .changed_numbers import changed_number, changed_numbers
 from .overrides import Overrides
 from .raw_values import ParseError, shaped, single, structure, unquoted_date
 from .report import AN_OUTPUT, Report
+lazy from .unknown_keys import report_unknown
 
 _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
 """
@@ -119,10 +120,6 @@ class Reader(Report):
             # Component arguments may have snake_case keys. Convert them to camelCase.
             values = {key_of(name): value for name, value in values.items()}
         for key in [key for key in values if key not in declared]:
-            # Import this module only when needed, to save startup time. Few stacks have unknown
-            # keys, and `pulumi up` starts the program twice.
-            from .unknown_keys import report_unknown
-
             if meant := report_unknown(self, path, key, values[key], kind, self.accepts):
                 values = {meant: INVALID, **values}
         members = {member.name: self._member(path, values, member) for member in declared.values()}
