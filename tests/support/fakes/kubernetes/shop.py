@@ -49,9 +49,12 @@ class Shop:
 
     def foreign_server(self):
         image = talos(self.cloud)
-        return self.cloud.servers.create(
+        created = self.cloud.servers.create(
             "other", ServerType("cx33"), image, location=Location("nbg1")
-        ).server
+        )
+        for action in (created.action, *created.next_actions):
+            action.wait_until_finished()
+        return created.server
 
     def pv(self, volume, phase="Bound", policy="Delete", driver=DRIVER, claim="db"):
         uid = {} if phase == "Available" else {"uid": volume.name.removeprefix("pvc-")}
