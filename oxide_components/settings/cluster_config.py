@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Self
 
-lazy from pulumi import UNKNOWN, Output, get_project, get_root_directory, get_stack
+lazy import pulumi
 lazy from pulumi.runtime import config as runtime
 
 from oxide_components.clients.hetzner.account import Account, account_of
@@ -43,8 +43,6 @@ from .schema.settings import SETTINGS_BY_KEY, Settings
 lazy from .outputs import validated_later
 
 if TYPE_CHECKING:
-    import pulumi
-
     # mypy names a misspelled key only if the type of a parameter is one TypedDict. With this base,
     # a `ClusterConfig` is accepted in place of the `ClusterDict` of a `Cluster`.
     _Arguments = Any
@@ -105,7 +103,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
     form: Form = field(default="stack", compare=False)
     """How the settings were given. Messages name them accordingly."""
     catalogue: Catalogue | None = field(default=None, repr=False, compare=False)
-    late: pulumi.Output[ClusterConfig] | None = field(default=None, repr=False, compare=False)
+    # Quoted, because a dataclass evaluates its annotations, which would import the SDK.
+    late: "pulumi.Output[ClusterConfig] | None" = field(default=None, repr=False, compare=False)  # noqa: UP037
     """The settings with their Outputs resolved and validated. None if they have no Outputs."""
 
     def once_validated[R](self, read: Callable[[ClusterConfig], R]) -> pulumi.Output[R] | R:
@@ -116,14 +115,14 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         """
         if self.late is None:
             return read(self)
-        unknown: Any = UNKNOWN
+        unknown: Any = pulumi.UNKNOWN
         return self.late.apply(lambda late: known(lambda: read(late), unknown))
 
     def stored(self, key: str, address: str) -> pulumi.Input[str]:
         """Make the chart name or URL of the setting `key` a secret if it may have credentials."""
         is_secret_url = key in self.secret_keys and "://" in address and address not in OFFICIAL
         has_credentials = without_credentials(address) != address
-        return Output.secret(address) if is_secret_url or has_credentials else address
+        return pulumi.Output.secret(address) if is_secret_url or has_credentials else address
 
     @classmethod
     def load(
@@ -151,9 +150,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             )
         keys = _keys_in(source.name, config) | SETTINGS_BY_KEY.keys()
         values = {key: value for key in sorted(keys) if (value := source.get(key)) is not None}
-        root = get_root_directory() or project_in_working_directory(get_project())
-        file = StackFile.read(Path(root), get_stack(), source.name) if root else StackFile()
-        misplaced = list(misplaced_keys(source.name, get_stack(), config, secrets, file))
+        root = pulumi.get_root_directory() or project_in_working_directory(pulumi.get_project())
+        file = StackFile.read(Path(root), pulumi.get_stack(), source.name) if root else StackFile()
+        misplaced = list(misplaced_keys(source.name, pulumi.get_stack(), config, secrets, file))
         arguments = from_program(OVERRIDES, overrides or {})
         # Nothing shows a value that an override replaces, so that value may be any secret.
         replaced = _PLAIN_AND_WHOLE.intersection(arguments)
@@ -173,9 +172,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
                 file=file,
                 # Report misplaced keys only if the settings use the project's namespace. A program
                 # with a custom namespace may read other namespaces on purpose.
-                misplaced=misplaced if source.name == get_project() else (),
+                misplaced=misplaced if source.name == pulumi.get_project() else (),
                 others=_plain_token_warnings(),
-                stack=get_stack(),
+                stack=pulumi.get_stack(),
                 namespace=source.name,
                 hetzner=hetzner,
                 had_outputs=had_outputs,

@@ -1,15 +1,12 @@
 """Types that describe a cluster's nodes, for other components and for stack outputs."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, NotRequired, TypedDict
+from typing import NotRequired, TypedDict
 
 import pulumi
+lazy import pulumi_hcloud as hcloud
 
 from oxide_components.provider.hetzner.attachment import ServerDrift
-
-if TYPE_CHECKING:
-    # Import only for typing: the plugin loads this module, and pulumi_hcloud is slow to import.
-    import pulumi_hcloud as hcloud
 
 
 class NodeInfo(TypedDict):
@@ -37,7 +34,8 @@ class NodeInfo(TypedDict):
     """IP address for reaching the node: its public IP, or its private IP if it has no public
     one.
     """
-    server: hcloud.Server
+    # Quoted, because a TypedDict evaluates its annotations, and the plugin must not load this SDK.
+    server: "hcloud.Server"  # noqa: UP037
     """The Hetzner server resource, for use in `depends_on`."""
     names: NotRequired[Sequence[pulumi.Resource]]
     """The reverse DNS resources of the node's public IPs. Default: none."""

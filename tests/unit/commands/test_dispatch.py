@@ -4,7 +4,6 @@ import pytest
 
 from oxide_components.commands import dispatch
 from oxide_components.commands.command_line import parse
-from oxide_components.commands.replace import command
 
 
 @pytest.mark.parametrize(("value", "is_ignored"), [("true", True), ("1", True), ("false", False)])
@@ -12,7 +11,7 @@ def test_oxide_ignore_stock_applies_only_to_replace_with_a_new_server(
     monkeypatch, value, is_ignored
 ):
     requests = []
-    monkeypatch.setattr(command, "replace_nodes", lambda _, request: requests.append(request))
+    monkeypatch.setattr(dispatch, "replace_nodes", lambda _, request: requests.append(request))
     monkeypatch.setenv("OXIDE_IGNORE_STOCK", value)
 
     for flags in (["--new-server"], ["--new-address"], []):
