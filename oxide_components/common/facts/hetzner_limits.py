@@ -67,7 +67,7 @@ def packed(user_data: str) -> str:
     newer decode this format.
     """
     # Omit the timestamp, so that the same config always gives the same result.
-    return b64encode(gzip.compress(user_data.encode(), mtime=0)).decode()
+    return b64encode(gzip.compress(user_data.encode(), compresslevel=9, mtime=0)).decode()
 
 
 PRIVATE_NETWORK_MTU = 1450

@@ -33,3 +33,11 @@ def test_a_config_that_cannot_fit_is_rejected_with_the_settings_to_shorten() -> 
 
     with pytest.raises(OxideError, match="configPatches"):
         user_data(noise)
+
+
+def test_a_config_that_fits_only_with_the_best_compression_is_accepted() -> None:
+    numbers = random.Random(1).choices(range(40), k=22_000)  # noqa: S311
+    config = "".join(f"- --option={number}\n" for number in numbers)
+
+    assert len(base64.b64encode(gzip.compress(config.encode(), compresslevel=6))) > 32 * 1024
+    assert len(user_data(config)) <= 32 * 1024
