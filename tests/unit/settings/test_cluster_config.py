@@ -158,7 +158,9 @@ def test_a_tilde_expands_to_the_home_directory(
     cilium = parse(cilium={"gatewayApiManifest": "~/gateway.yaml", "chart": "$HOME/cilium"}).cilium
     assert cilium.gateway_api_manifest == f"{tmp_path}/gateway.yaml"
     assert cilium.chart == f"{tmp_path}/cilium"
-    with pytest.raises(ConfigError, match=f"backup.restoreFrom: {tmp_path}/etcd.db cannot be read"):
+    # Messages shorten a long path.
+    monkeypatch.setenv("HOME", "/no/home")
+    with pytest.raises(ConfigError, match=r"backup\.restoreFrom: /no/home/etcd\.db cannot be read"):
         parse(backup__restoreFrom="~/etcd.db")
 
 
