@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import IO, Final
 
 SCRATCH_PREFIX: Final = ".oxide-"
 
@@ -20,7 +20,8 @@ The name of the file that marks a directory as created by `scratch_directory`. T
 only after the directory is locked, so a directory that has it but is not locked is abandoned.
 """
 
-_DESCRIPTOR: Final = re.compile(r"(?:^|[=@])/proc/self/fd/([0-9]+)$")
+_OPEN_FILES: Final = Path("/proc/self/fd")
+_DESCRIPTOR: Final = re.compile(rf"(?:^|[=@]){_OPEN_FILES}/([0-9]+)$")
 
 
 @contextmanager
@@ -28,21 +29,28 @@ def private_file(content: bytes) -> Iterator[Path]:
     """
     Yield the path of a temporary file that has this content and is readable only by this user.
 
-    On Linux the file is anonymous and in memory, so it disappears with the process. To read it, a
-    child process must inherit its file descriptor: see `descriptors`. On other systems, the file is
-    created in a `scratch_directory`.
+    On Linux the file has no name, so it disappears with the process. To read it, a child process
+    must inherit its file descriptor: see `descriptors`. On other systems, the file is created in a
+    `scratch_directory`.
     """
-    if hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
-        with open(os.memfd_create("oxide"), "wb") as file:
+    if _OPEN_FILES.is_dir():
+        with _nameless_file() as file:
             os.fchmod(file.fileno(), 0o600)
             file.write(content)
             file.flush()
-            yield Path(f"/proc/self/fd/{file.fileno()}")
+            yield _OPEN_FILES / str(file.fileno())
     else:
         with scratch_directory() as directory:
             (directory / "file").touch(0o600)
             (directory / "file").write_bytes(content)
             yield directory / "file"
+
+
+def _nameless_file() -> IO[bytes]:
+    """Return a file in memory if possible. Portable builds of Python lack `memfd_create`."""
+    if hasattr(os, "memfd_create"):
+        return open(os.memfd_create("oxide"), "wb")
+    return tempfile.TemporaryFile()
 
 
 def descriptors(command: Iterable[str]) -> list[int]:

@@ -11,6 +11,7 @@ import pytest
 
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.commands.recovery.leftovers import remove_leftovers
+from oxide_components.common.process import private_files
 from oxide_components.common.process.private_files import (
     private_file,
     remove_abandoned,
@@ -54,9 +55,12 @@ with scratch_directory() as directory:
     (directory / "etcd.db").write_text("hush")"""
 
 
-@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python has no memfd_create")
-def test_talos_credentials_are_not_written_to_the_temp_directory(temp_directory: Path) -> None:
-    block = """
+@pytest.mark.skipif(not os.path.isdir("/proc/self/fd"), reason="this system has no /proc")
+@pytest.mark.parametrize("setup", ["", "import os; vars(os).pop('memfd_create', None)"])
+def test_talos_credentials_get_no_name_in_the_temp_directory(
+    temp_directory: Path, setup: str
+) -> None:
+    block = f"""{setup}
 from oxide_components.clients.talos.talosctl import Talosctl
 with Talosctl("hush") as talosctl, talosctl.file("hush"):"""
 
@@ -64,12 +68,14 @@ with Talosctl("hush") as talosctl, talosctl.file("hush"):"""
         assert list(temp_directory.iterdir()) == []
 
 
-@pytest.mark.parametrize("has_memory_files", [True, False])
+@pytest.mark.parametrize("missing", ["nothing", "memfd_create", "/proc"])
 def test_each_call_of_talosctl_reads_the_whole_files(
-    temp_directory: Path, monkeypatch: pytest.MonkeyPatch, has_memory_files: bool
+    temp_directory: Path, monkeypatch: pytest.MonkeyPatch, missing: str
 ) -> None:
-    if not has_memory_files:
+    if missing == "memfd_create":
         monkeypatch.delattr(os, "memfd_create", raising=False)
+    elif missing == "/proc":
+        monkeypatch.setattr(private_files, "_OPEN_FILES", temp_directory / "no proc")
 
     with Talosctl("credentials ") as talosctl, talosctl.file("config") as file:
         for _ in range(2):
