@@ -142,6 +142,7 @@ async def wait_for_api(kubeconfig: str, host: str) -> str:
             url = f"{server_url(host)}/version"
             urllib.request.urlopen(url, context=unverified_tls, timeout=5)  # noqa: S310  always https
         except HTTPError as error:
+            error.close()
             return error.code == 401
         except OSError:
             return False

@@ -60,7 +60,8 @@ def call(lab: Lab, method: str, path: str, body: Mapping[str, Any] | None = None
         with _opener.open(request, timeout=20) as response:
             text = response.read()
     except urllib.error.HTTPError as error:
-        raise LabError(f"{method} {path}: {error.code} {_reason(error.read())}") from None
+        with error:
+            raise LabError(f"{method} {path}: {error.code} {_reason(error.read())}") from None
     except OSError:
         raise LabError(f"the lab is unreachable at {lab.endpoint}: run `make up`") from None
     return dict(json.loads(text)) if text else {}

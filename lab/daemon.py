@@ -10,6 +10,7 @@ import urllib.request
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from urllib.error import HTTPError
 
 from lab import procfs
 from lab.errors import LabError
@@ -74,6 +75,9 @@ class Daemon:
         try:
             with _opener.open(self.health, timeout=2) as response:
                 return process is not None and json.load(response).get("pid") == process.pid
+        except HTTPError as error:
+            error.close()
+            return False
         except OSError, ValueError:
             return False
 

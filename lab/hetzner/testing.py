@@ -47,7 +47,8 @@ def send_request(
             text = response.read()
             return response.status, json.loads(text) if text else None, response.headers
     except urllib.error.HTTPError as error:
-        text = error.read()
+        with error:
+            text = error.read()
         return error.code, json.loads(text) if text else None, error.headers
 
 

@@ -119,7 +119,8 @@ def _is_reachable(registry: str) -> bool:
     try:
         with urlopen(f"https://{registry}/v2/", timeout=5):
             return True
-    except HTTPError:
+    except HTTPError as error:
+        error.close()
         # A registry that requires authentication is reachable.
         return True
     except OSError:
