@@ -222,7 +222,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "not in the preview",
     ),
     "local volumes are not checked": (
-        lambda patch: patch.setattr(rescheduling, "_local_claims", lambda *_: ()),
+        lambda patch: patch.setattr(rescheduling.LocalDisk, "claims", lambda *_: ()),
         (_step("add a local volume", 4), *_FEWER_WORKERS),
         "a local volume was erased",
     ),
