@@ -77,6 +77,7 @@ NOT_RUN = {
     r"talosctl .* reset ": "test_restore.py::test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers",
     r"pulumi up --target '\*\*::NAME'": "soak_applications.py::test_the_advised_replica_unblocks_a_drain",
     r"PULUMI_K8S_UPSERT|kubectl .* owner=helm": "soak_applications.py::test_a_killed_creation_is_adopted",
+    r"kubectl .* annotate daemonset ": "soak_rollouts.py::test_the_manual_finds_and_unblocks_a_dead_webhook",
     r"helm repo update": "the lab's Helm has no repositories",
     r"helm .* history ": "test_interruptions.py::test_helm_shows_the_history_as_documented",
     r"helm .* rollback ": "test_interruptions.py::test_helm_can_roll_back_to_the_previous_revision",

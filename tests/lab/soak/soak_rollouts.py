@@ -147,7 +147,10 @@ def test_the_manual_finds_and_unblocks_a_dead_webhook(stack):
     # The manual does this with `kubectl edit`.
     ignore = {"webhooks": [{"name": webhook["name"], "failurePolicy": "Ignore"}]}
     stack.kubectl("patch", kind, "policy", f"--patch={json.dumps(ignore)}")
-    eventually("the agents", lambda: len(agents(stack)) == 3, seconds=300)
+    for _, line in commands_in(steps):
+        if " annotate " in line:
+            stack.kubectl(*shlex.split(line)[1:])
+    eventually("the agents", lambda: len(agents(stack)) == 3, seconds=60)
     stack.up()
     stack.assert_healthy()
     stack.kubectl("delete", kind, "policy")
