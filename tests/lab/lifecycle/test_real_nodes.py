@@ -135,8 +135,10 @@ def test_the_metadata_policy_blocks_pod_traffic_to_its_cidr(stack: Stack) -> Non
 
 
 def test_the_documented_talosctl_commands_succeed(stack: Stack) -> None:
-    # The commands that emulated nodes do not support.
-    calls = re.compile(r"talosctl -n \S+ (.*(config new|disarm|list /var/log|--namespace cri).*)")
+    # The commands that emulated nodes do not support. Those with NODE have their own test.
+    calls = re.compile(
+        r"talosctl -n (?!NODE )\S+ (.*(config new|disarm|list /var/log|--namespace cri).*)"
+    )
     commands = [call[1] for call in map(calls.fullmatch, documented()) if call]
 
     assert len(commands) == 4
