@@ -240,7 +240,9 @@ class HelmHistory:
 
     def _write(self, revision: Revision, release: dict[str, Any], status: str) -> None:
         release["info"]["status"] = status
-        packed = base64.b64encode(gzip.compress(json.dumps(release).encode()))
+        # As compact as Helm stores it, because a Secret holds at most 1 MiB.
+        text = json.dumps(release, separators=(",", ":"))
+        packed = base64.b64encode(gzip.compress(text.encode(), compresslevel=9))
         # Send the resourceVersion, so that the patch fails if the revision has changed. That would
         # mean that a Helm operation is still running.
         version = revision.metadata["resourceVersion"]

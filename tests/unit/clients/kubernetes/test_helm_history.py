@@ -2,6 +2,9 @@
 Helm's history is repaired so that the next operation works. Running operations are left alone.
 """
 
+import base64
+import gzip
+import json
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -10,7 +13,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NEXT_IS_OURS, HelmHistory
 from oxide_components.errors import OxideError
 from tests.support.certificates import kubeconfig
-from tests.support.fakes.kubernetes.helm_storage import SECRETS, Storage
+from tests.support.fakes.kubernetes.helm_storage import SECRETS, Storage, stored_release
 from tests.support.fakes.kubernetes.stored_objects import StoredObjects
 
 BEGAN = datetime(2026, 1, 1, 12, 0, tzinfo=UTC)
@@ -49,6 +52,18 @@ def test_a_failed_upgrade_becomes_the_deployed_revision() -> None:
     _clear(storage)
     assert storage.statuses() == ["superseded", "deployed"]
     assert storage.manifest(2) == "between kind: Made1\nand kind: Made2\n"
+
+
+def test_a_repaired_revision_is_as_small_as_helm_stores_it() -> None:
+    values = {f"key{number}": {"value": number**2} for number in range(20_000)}
+    storage = Storage("deployed", "failed", config=values)
+    _clear(storage)
+
+    secret = storage.secrets["sh.helm.release.v1.cilium.v1"]
+    compact = json.dumps(stored_release(secret), separators=(",", ":")).encode()
+    stored = base64.b64decode(base64.b64decode(secret["data"]["release"]))
+    assert len(stored) <= len(gzip.compress(compact, compresslevel=9))
+    assert storage.statuses() == ["superseded", "deployed"]
 
 
 @pytest.mark.parametrize("status", ["pending-install", "failed"])
