@@ -40,7 +40,6 @@ from oxide_components.engine.properties import Properties, record
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import catalogue_of
 lazy from oxide_components.clients.hetzner import rescue_system
-lazy from oxide_components.clients.hetzner.rescue_system import is_rejected_download, run_script
 
 from .ownership import with_uid_label
 from .project import Project
@@ -380,9 +379,9 @@ def _offers(hetzner: Client, architecture: str, location: str) -> list[tuple[str
 def _write(server: BoundServer, private_key: Any, source: TalosSource) -> None:
     """Write the Talos image to the server's disk."""
     writes = partial(source.tell, "writing the image to the server's disk")
-    if problem := run_script(server, private_key, source.script, source.urn, writes):
+    if problem := rescue_system.run_script(server, private_key, source.script, source.urn, writes):
         fix = "Run `pulumi up` again"
-        if is_rejected_download(problem):
+        if rescue_system.is_rejected_download(problem):
             fix = "Check talosVersion, talos.extensions and talos.schematicId, or try again later"
         raise OxideError(
             f"no Talos image for {source.architecture}: downloading {source.address} and writing "
