@@ -1,7 +1,7 @@
 """The scheduler's rules for whether a pod fits a node: taints, selectors and volume affinity."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, Self
 
 from oxide_components.common.facts.naming import POOL_NODE_LABEL
@@ -26,11 +26,16 @@ CORDON: Final = {"key": UNSCHEDULABLE, "effect": "NoSchedule"}
 """Taint of every cordoned node."""
 
 _BLOCKING: Final = frozenset({"NoSchedule", "NoExecute"})
+_LAGGING: Final = frozenset(
+    {CORDON["key"], "node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"}
+)
+"""
+Taints that Kubernetes removes only after the node is Ready and uncordoned: a moment later, or after
+the controller manager's leader election if a control plane has restarted.
+"""
 _TEMPORARY: Final = frozenset(
     {
-        CORDON["key"],
-        "node.kubernetes.io/not-ready",
-        "node.kubernetes.io/unreachable",
+        *_LAGGING,
         "node.kubernetes.io/network-unavailable",
         "node.kubernetes.io/out-of-service",
         "node.kubernetes.io/disk-pressure",
@@ -82,6 +87,12 @@ class Place:
         return cls(
             labels=labels, taints=node.taints, problem=problem, needs_uncordon=needs_uncordon
         )
+
+    @classmethod
+    def settled(cls, node: KubeNode) -> Self:
+        """Like `of`, but without the lagging taints. `problem` has the node's real condition."""
+        taints = [taint for taint in node.taints if taint["key"] not in _LAGGING]
+        return replace(cls.of(node), taints=taints)
 
     @classmethod
     def planned(

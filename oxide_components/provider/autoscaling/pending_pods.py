@@ -37,7 +37,7 @@ def unschedulable_reason(
     if expected is None or not is_known(expected):
         return placement(api, leaving).erased_reason()
     new = Place(labels=expected.labels, taints=expected.taints)
-    pod_placement = placement(api, leaving, Change(coming=[new]))
+    pod_placement = placement(api, leaving, Change(coming=[new]), is_forecast=True)
     if pod_placement.local_data or not (pods := pod_placement.pods(Answer.NEVER)):
         return pod_placement.erased_reason() or pod_placement.not_now_reason()
     nodes = listed(sorted({verdict.node for verdict in pods}))

@@ -347,12 +347,14 @@ def placement(
     change: Change | None = None,
     *,
     comes_back: bool = False,
+    is_forecast: bool = False,
 ) -> Placement:
     """
     Predict whether the pods of the named nodes can be rescheduled if these nodes are removed.
 
     Set `comes_back` if the nodes are only restarted. Their local volumes are then not lost, and
-    pods without a controller are not evicted.
+    pods without a controller are not evicted. Set `is_forecast` if the caller looks only once,
+    instead of waiting. A node that has just returned to service then counts as available.
 
     The prediction considers taints, node selectors, node affinity and volume affinity. For CPU
     and memory, see `Placement.shortage_reason`. It ignores all else, such as pod affinity.
@@ -368,7 +370,8 @@ def placement(
         name: Place.of(nodes[name]) if name in nodes else Place(labels={HOST: name})
         for name in sorted({*names, *ended})
     }
-    existing = [Place.of(nodes[n]) for n in nodes if n not in gone and n not in change.leaving]
+    place_of = Place.settled if is_forecast else Place.of
+    existing = [place_of(nodes[n]) for n in nodes if n not in gone and n not in change.leaving]
     others = [*existing, *change.coming, *_not_joined(change.staying, nodes)]
     if not comes_back and any(LOCATION in place.labels for place in gone.values()):
         others += _not_located(existing)

@@ -92,8 +92,8 @@ def quick_placement(
                 name = cluster.cluster_name
                 kubeconfig = fresh_kubeconfig(talosctl, [node], name, QUICK_API_TIMEOUT)
                 api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
-                config_of = config_reader(talosctl, [node], config)
-                return api, placement(api, leaving, replace(change, config_of=config_of))
+                change = replace(change, config_of=config_reader(talosctl, [node], config))
+                return api, placement(api, leaving, change, is_forecast=True)
         except OxideError as error:
             failure = error
     raise failure

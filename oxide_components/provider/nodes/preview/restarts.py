@@ -5,7 +5,6 @@ from collections.abc import Collection
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.scheduling import CORDON
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
@@ -86,7 +85,8 @@ def preview_restart(node: NodeInputs) -> None:
     staying = staying_nodes(node) if are_staying_known(node) else ()
     try:
         api = KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT)
-        pod_placement = placement(api, [node.node_name], Change(staying=staying), comes_back=True)
+        change = Change(staying=staying)
+        pod_placement = placement(api, [node.node_name], change, comes_back=True, is_forecast=True)
         warn_of_conditions(api, node)
         if not (reason := pod_placement.not_now_reason()):
             return
@@ -104,20 +104,6 @@ def preview_restart(node: NodeInputs) -> None:
     pods = pod_placement.pods(Answer.NOT_NOW)
     if any(pod.blocked_by.keys() <= withheld for pod in pods):
         raise OxideError(f"{node.node_name} cannot be drained. {reason}")
-    returning = {
-        name
-        for name, other in others.items()
-        if other.is_cordoned_by_oxide or _was_uncordoned(other)
-    }
+    returning = {name for name, other in others.items() if other.is_cordoned_by_oxide}
     if any(returning.isdisjoint(pod.blocked_by) for pod in pods):
         log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")
-
-
-def _was_uncordoned(node: KubeNode) -> bool:
-    """
-    Return whether a node was uncordoned just now.
-
-    Kubernetes removes the taint of a cordon a moment after the cordon itself.
-    """
-    has_taint = any(taint["key"] == CORDON["key"] for taint in node.taints)
-    return has_taint and node.is_ready and not node.is_cordoned

@@ -8,6 +8,8 @@ from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.errors import UntouchedError
+from oxide_components.provider.autoscaling.expected_node import ExpectedNode
+from oxide_components.provider.autoscaling.pending_pods import unschedulable_reason
 from oxide_components.provider.nodes import rescheduling
 from oxide_components.provider.nodes.rescheduling import (
     Answer,
@@ -90,6 +92,26 @@ def test_an_unhealthy_node_blocks_a_pod_for_now_and_a_users_taint_for_good(
     assert [verdict.answer for verdict in forecast.verdicts] == [answer]
     assert problem in (forecast.not_now_reason() or "")
     assert forecast.staying == ["shop/db-0"] * (answer is Answer.NEVER)
+
+
+@pytest.mark.parametrize(
+    ("other", "is_rejected"),
+    [
+        (_other("node.kubernetes.io/unschedulable"), False),
+        (_other("node.kubernetes.io/not-ready"), False),
+        (_other("node.kubernetes.io/unschedulable", unschedulable=True), True),
+        (_other("node.kubernetes.io/not-ready", ready="False"), True),
+        (_other("node.kubernetes.io/disk-pressure"), True),
+    ],
+)
+def test_the_replacement_of_an_autoscaled_node_counts_on_a_node_that_has_just_returned(
+    other, is_rejected
+):
+    new_node = ExpectedNode(labels={}, taints=[{"key": "gpu", "effect": "NoSchedule"}])
+
+    reason = unschedulable_reason(Api([pod_object()], [other]), [OLD], "db", new_node)
+
+    assert bool(reason) == is_rejected
 
 
 def test_a_pod_moves_to_a_node_whose_taint_it_tolerates() -> None:

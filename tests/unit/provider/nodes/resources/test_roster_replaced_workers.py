@@ -143,6 +143,28 @@ def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
     assert cluster.actions == ["reset demo-worker-3 graceful", "delete demo-worker-3"]
 
 
+@pytest.mark.parametrize("taint", ["unschedulable", "not-ready", "unreachable"])
+def test_a_taint_that_kubernetes_is_about_to_remove_delays_a_scale_down_but_passes_its_preview(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, taint: str
+) -> None:
+    monkeypatch.setattr(rescheduling, "PLACE_TIMEOUT", 0.0)
+    for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
+        cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
+    staying = cluster.nodes["demo-worker-1"]["spec"]
+    staying["taints"] = [{"key": f"node.kubernetes.io/{taint}", "effect": "NoSchedule"}]
+    cluster.pdb_blocked = {"demo-worker-2"}
+    change = roster_props(3, 3), roster_props(3, 1)
+
+    assert DictLifeCycle(RosterLifeCycle()).diff("demo", *change).changes
+    with pytest.raises(LeftBehindError, match=f"has the taint node.kubernetes.io/{taint}"):
+        update_roster(*change)
+    assert cluster.actions == []
+
+    staying["unschedulable"] = True
+    with pytest.raises(LeftBehindError, match="kubectl uncordon demo-worker-1"):
+        DictLifeCycle(RosterLifeCycle()).diff("demo", *change)
+
+
 @pytest.fixture
 def full_nodes(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     def shortage_reason(_api, moves):
