@@ -1,7 +1,7 @@
 """
 Create CAs and client certificates in the formats that Talos uses.
 
-`cryptography` is slow to load, so import this module only inside the functions that use it.
+`cryptography` is slow to load, so use `lazy import` for this module.
 """
 
 import base64
