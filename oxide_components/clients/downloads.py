@@ -8,11 +8,13 @@ import requests
 import urllib3
 from requests.adapters import HTTPAdapter
 
+from .tls import client_context
+
 
 @cache
 def _tls_context() -> ssl.SSLContext:
     """Loading the system's CAs is slow. urllib3 adds those of requests when it connects."""
-    return ssl.create_default_context()
+    return client_context()
 
 
 class _SystemTrustAdapter(HTTPAdapter):

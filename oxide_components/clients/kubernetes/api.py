@@ -17,6 +17,7 @@ from urllib3.exceptions import HTTPError, ProtocolError
 from urllib3.exceptions import TimeoutError as RequestTimeoutError
 lazy from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
 
+from oxide_components.clients.tls import client_context
 from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.private_files import private_file
 from oxide_components.errors import OxideError, listed
@@ -85,9 +86,7 @@ class KubernetesApi:
         self._timeout = timeout
         self._pools: dict[str, PoolManager] = {}
         self._asked_at = 0.0
-        self._context = ssl.create_default_context(
-            cadata=access.certificate_authority.decode("ascii")
-        )
+        self._context = client_context(access.certificate_authority.decode("ascii"))
         # Python's ssl loads client certificates from files only.
         with private_file(access.client_certificate + b"\n" + access.client_key) as file:
             self._context.load_cert_chain(file)

@@ -21,7 +21,7 @@ from oxide_components.provider.hetzner import image_builder
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.servers.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage
 from tests.support.fakes.servers.serving import serving
-from tests.support.fakes.servers.tls import enable_tls, new_certificate, server_context
+from tests.support.fakes.servers.tls import enable_tls, new_certificate, new_chain, server_context
 
 TIMEOUT = 60
 
@@ -96,6 +96,14 @@ def test_an_api_server_with_the_ca_of_the_kubeconfig_is_accepted(connect, privat
     assert server.requests == ["/api/v1/nodes"]
 
 
+def test_an_api_server_with_a_ca_without_a_key_usage_is_accepted(connect, tmp_path):
+    ca, issued = new_chain(tmp_path)
+    server, api = connect(presented=issued, trusted=ca)
+
+    assert api.list_nodes() == []
+    assert server.requests == ["/api/v1/nodes"]
+
+
 def test_an_api_server_with_another_ca_is_rejected_even_if_the_system_trusts_it(
     connect, private_ca, system_ca
 ):
@@ -143,6 +151,19 @@ def test_hetzner_is_trusted_at_the_first_attempt_if_either_store_has_its_ca(
         hetzner_client("planted", url, timeout=TIMEOUT, given_up=lambda: True).request("GET", "/")
 
     assert (server.requests, server.get_request.call_count) == (["/"], 1)
+
+
+def test_an_inspecting_proxy_with_a_ca_without_a_key_usage_is_trusted(tmp_path, monkeypatch):
+    ca, issued = new_chain(tmp_path)
+    proxy = Server(issued)
+    monkeypatch.setenv("SSL_CERT_FILE", str(ca))
+    monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{proxy.server_port}")
+    url = f"https://127.0.0.1:{proxy.server_port}"
+
+    with serving(proxy):
+        hetzner_client("planted", url, timeout=TIMEOUT, given_up=lambda: True).request("GET", "/")
+
+    assert proxy.requests == ["/"]
 
 
 def test_an_https_proxy_with_a_ca_of_the_system_is_trusted(system_ca, monkeypatch):
