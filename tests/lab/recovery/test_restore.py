@@ -17,6 +17,7 @@ from typing import Any
 import pyrage
 import pytest
 
+from lab.node_events import last_order
 from oxide_components.settings.etcd_snapshots import is_copied, snapshot_problem
 from tests.lab.helpers.addons import deploy_web, enable_addons
 from tests.lab.helpers.availability import APPLICATION, deployment
@@ -28,6 +29,7 @@ from tests.lab.helpers.documented_restore import (
 )
 from tests.lab.helpers.restore_reader import RECONNECTED, VERIFIED, Reader
 from tests.lab.helpers.stacks import HEALTHY, TRACEBACK, Stack
+from tests.lab.helpers.upgrade_results import touched
 from tests.support.fakes.servers.object_storage import (
     ACCESS_KEY,
     REGION,
@@ -223,6 +225,8 @@ def test_control_planes_that_are_gone_come_back_with_the_objects_of_the_snapshot
     _assert_restored(stack)
     run_documented(stack, cleanup)
     assert stack.up().changes == {}
+    assert RECONNECTED in Reader(stack).reconnect()
+    _assert_pods_start(stack)
 
 
 def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_servers(
@@ -234,6 +238,7 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
     snapshot = stack.project / SNAPSHOT
     snapshot.write_bytes(snapshot.read_bytes()[:-32])
     wiped = _fingerprint(stack)
+    start = last_order(stack.lab)
     *commands, cleanup = restore_commands("The control planes run, etcd is lost")
     output = "".join(run_documented(stack, command) for command in commands)
 
@@ -241,13 +246,14 @@ def test_wiped_control_planes_get_the_objects_of_the_snapshot_and_keep_their_ser
     deadline = time.monotonic() + 120
     # This run does not wait for the kubelets. Until they report, the Nodes show the snapshot's
     # status: Ready, with old boot IDs.
-    while any(_rebooted(_fingerprint(stack), then) != CONTROL_PLANES for then in (before, wiped)):
+    while any(CONTROL_PLANES - _rebooted(_fingerprint(stack), then) for then in (before, wiped)):
         assert time.monotonic() < deadline
         time.sleep(1)
     stack.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=180s")
     assert sorted(stack.consistent_nodes()) == sorted([*CONTROL_PLANES, WORKER])
     now = _fingerprint(stack)
     assert (now.servers, now.secrets) == (wiped.servers, wiped.secrets)
+    assert WORKER not in touched(stack, start)
     _assert_restored(stack)
     run_documented(stack, cleanup)
 
@@ -274,6 +280,7 @@ def test_the_documented_commands_after_a_restore_reboot_the_worker_once(stack: S
     assert _fingerprint(stack) == after
     assert (after.servers, after.secrets) == (before.servers, before.secrets)
     assert "booted" not in str(reader.findings())
+    _assert_pods_start(stack)
 
 
 def test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost(
@@ -386,7 +393,13 @@ def _assert_restored(stack: Stack) -> None:
     assert "lost" not in config_maps
     secret = json.loads(stack.kubectl("get", "secret", "kept", "-o", "json"))["data"]
     assert base64.b64decode(secret["text"]) == b"before"
-    # Restart the pods, because restored Pod objects would look the same in a cluster that runs
-    # nothing.
+
+
+def _assert_pods_start(stack: Stack) -> None:
+    """
+    Restart the pods, because restored Pod objects look the same in a cluster that runs nothing.
+
+    Run `oxide reconnect` first: until its reboot, a worker can miss new pods.
+    """
     stack.kubectl("rollout", "restart", f"deployment/{APPLICATION}")
     _wait_for_application(stack)
