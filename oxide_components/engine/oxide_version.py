@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-VERSION: Final = "0.15.0"
+VERSION: Final = "0.16.0"
 
 RECORDED: Final = "oxide_version"
 """The key of the provider property that records which Oxide version last updated the stack."""
