@@ -197,6 +197,8 @@ def _generate(request: Request) -> None:
             *("new", str(template), "--generate-only", "--yes", "--dir", str(project)),
             *("--name", request.project_name, *["--force"] * request.force),
             *("--description", "A Kubernetes cluster on Hetzner Cloud", *request.others),
+            # The template's plugin is Oxide's own. Pulumi before 3.282 rejects the equivalent flag.
+            PULUMI_OPTION_TRUST_TEMPLATE_PLUGINS="true",
         )
     # Pulumi records the template's path, which is temporary.
     file = project / "Pulumi.yaml"
@@ -206,10 +208,10 @@ def _generate(request: Request) -> None:
     dependency.add_oxide(project)
 
 
-def _pulumi(pulumi: PulumiCli, *arguments: str, fix: str = "") -> None:
+def _pulumi(pulumi: PulumiCli, *arguments: str, fix: str = "", **variables: str) -> None:
     """Run a command, and report a failure without the long list of arguments."""
     try:
-        pulumi.read(*arguments)
+        pulumi.read(*arguments, **variables)
     except PulumiError as error:
         raise OxideError(without_credentials(f"pulumi {arguments[0]}: {error}{fix}")) from None
 
