@@ -22,6 +22,7 @@ from oxide_components.errors import OxideError
 from oxide_components.own_command import installed_command, spelled
 from oxide_components.redaction import show
 
+from .default_provider import without_default_provider
 from .plugin_entry import DIRECTORY, with_entry
 
 _LAUNCHER: Final = "pulumi-resource-oxide"
@@ -42,7 +43,11 @@ def init() -> None:
     # The launcher comes first: Pulumi fails on an entry whose directory is missing.
     changes = [] if launcher.is_current else [launcher.replacement]
     if not declared:
-        changes.append(NewFile(file, with_entry(file, project), stat.S_IMODE(file.stat().st_mode)))
+        content = with_entry(file, project)
+        # Only the first run adds this entry, so that a user can remove it.
+        if not oxide_entry(project):
+            content = without_default_provider(file, content)
+        changes.append(NewFile(file, content, stat.S_IMODE(file.stat().st_mode)))
     if changes:
         _apply(changes)
     else:

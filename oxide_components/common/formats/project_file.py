@@ -1,5 +1,6 @@
 """Finds and reads a Pulumi project's file, which is usually Pulumi.yaml."""
 
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any, Final
 
@@ -10,6 +11,8 @@ from .paths import value_at
 
 _NAMES: Final = ("Pulumi.json", "Pulumi.yaml", "Pulumi.yml")
 """In the order in which Pulumi tries them."""
+
+DISABLED_PROVIDERS: Final = "pulumi:disable-default-providers"
 
 
 def find_project_file(directory: Path) -> Path | None:
@@ -46,6 +49,18 @@ def oxide_entry(project: dict[str, Any]) -> dict[str, Any] | None:
             entries = (entry for entry in providers if isinstance(entry, dict))
             return next((entry for entry in entries if entry.get("name") == "oxide"), None)
     return None
+
+
+def disabled_providers(project: dict[str, Any]) -> list[Any]:
+    """Return the project's list of packages without a default provider."""
+    config = project.get("config")
+    entry = config.get(DISABLED_PROVIDERS) if isinstance(config, dict) else None
+    packages = entry.get("value") if isinstance(entry, dict) else entry
+    return packages if isinstance(packages, list) else []
+
+
+def includes_kubernetes(packages: Collection[Any]) -> bool:
+    return "kubernetes" in packages or "*" in packages
 
 
 def has_oxide_package(project: dict[str, Any]) -> bool:

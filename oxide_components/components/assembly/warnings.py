@@ -27,6 +27,7 @@ from oxide_components.settings.outputs import input_of, pending_paths
 from oxide_components.settings.policy import fingerprint, fingerprints, judge, value_needs
 
 from .context import Assembly
+from .default_provider import default_provider_warnings
 from .unread_settings import warn_of_unread_settings
 
 
@@ -91,7 +92,7 @@ def log_warnings(cluster: Assembly, last: pulumi.Resource) -> None:
 
 
 def late_warnings(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:
-    """Return the warnings that depend on what the settings leave to the identity."""
+    """Return the warnings that depend on more than the settings, such as on the identity."""
 
     def warnings(
         config: ClusterConfig, safe_defaults: Sequence[str], *versions: str
@@ -99,7 +100,7 @@ def late_warnings(cluster: Assembly) -> pulumi.Output[frozenset[Problem]]:
         found = [_masked(problem, config) for problem in default_warnings(config, safe_defaults)]
         if config.rollout.untested_versions:
             found += untested_warnings(*versions)
-        return frozenset(found)
+        return frozenset([*found, *default_provider_warnings()])
 
     return apply_all(
         warnings,

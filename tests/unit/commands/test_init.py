@@ -1,5 +1,6 @@
 """`oxide init` on project files of various layouts and encodings."""
 
+import json
 import os
 import re
 import subprocess
@@ -8,6 +9,7 @@ from pathlib import Path
 from zipfile import ZipFile
 
 import pytest
+import yaml
 
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.new.scripts import RELEASED
@@ -41,6 +43,18 @@ EDITS = [
 ]
 """Project files, with the text that the command adds between « and »."""
 
+KEY = "pulumi:disable-default-providers"
+DISABLED = f"  {KEY}:\n    value:\n      - kubernetes\n"
+
+CONFIG_EDITS = [
+    f"{HEAD}«{PLUGINS}config:\n{DISABLED}»",
+    f"{HEAD}config:\n  a: b # c\n«{DISABLED}{PLUGINS}»",
+    f"{HEAD}config:\n  {KEY}: {{value: [aws«, kubernetes»]}}\n«{PLUGINS}»",
+    f"{HEAD}config:\n  {KEY}:\n    - aws\n«    - kubernetes\n{PLUGINS}»",
+    f"{HEAD}config:\n  {KEY}: ['*']\n«{PLUGINS}»",
+    f"{HEAD}config: {{a: b«, {KEY}: {{value: [kubernetes]}}»}}\n«{PLUGINS}»",
+]
+
 ENCODINGS = {
     "plain": str.encode,
     "CRLF and BOM": lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"),
@@ -73,6 +87,25 @@ def _refusal(capsys):
 def _project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     FILE.write_text(HEAD)
+
+
+@pytest.fixture(autouse=True)
+def backend(tmp_path_factory, monkeypatch):
+    """The directory of a fake `pulumi`, which prints its files. At first, it is not logged in."""
+    directory = tmp_path_factory.mktemp("backend")
+    script = f'#!/bin/sh\ncd "{directory}" && cat "$3$5" || echo "error: not logged in" >&2\n'
+    (directory / "pulumi").write_text(script + '[ -e "$3$5" ]\n')
+    (directory / "pulumi").chmod(0o755)
+    monkeypatch.setenv("PATH", str(directory), prepend=":")
+    return directory
+
+
+def _add_stacks(backend, **providers):
+    (backend / "ls").write_text(json.dumps([{"name": name} for name in providers]))
+    for name, provider in providers.items():
+        kind = "pulumi:providers:kubernetes"
+        resources = [{"type": kind, "urn": f"urn:pulumi:{name}::x::{kind}::{provider}"}]
+        (backend / f"export{name}").write_text(json.dumps({"deployment": {"resources": resources}}))
 
 
 @pytest.mark.parametrize("form", ENCODINGS)
@@ -227,3 +260,47 @@ def test_a_launcher_that_git_ignores_is_reported(capsys):
     subprocess.run(["sh", "-c", capsys.readouterr().out.split("`")[-2]], check=True)
     assert main(["init"]) == 0
     assert "warning" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("form", ENCODINGS)
+@pytest.mark.parametrize("edit", CONFIG_EDITS, ids=range(len(CONFIG_EDITS)))
+def test_the_first_init_disables_the_default_kubernetes_provider(edit, form, backend, capsys):
+    _add_stacks(backend, dev="defaults")
+    FILE.write_bytes(ENCODINGS[form](re.sub("«[^»]*»", "", edit)))
+
+    assert main(["init"]) == 0
+    assert FILE.read_bytes() == ENCODINGS[form](re.sub("[«»]", "", edit))
+    assert "warning" not in capsys.readouterr().out
+
+
+def test_a_second_init_does_not_add_the_entry_again(backend, capsys):
+    _add_stacks(backend)
+    FILE.write_text(HEAD + PLUGINS)
+
+    assert main(["init"]) == 0
+    assert FILE.read_text() == HEAD + PLUGINS
+    assert "warning" not in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("stacks", "reason"),
+    [
+        ({"prod": "own", "staging": "default_4_34_2"}, "has objects in staging"),
+        ({"dev": "own"}, "has no state for prod"),
+        (None, "not logged in"),
+    ],
+)
+def test_init_only_prints_the_entry_if_a_stack_may_use_the_provider(
+    stacks, reason, backend, capsys
+):
+    Path("Pulumi.prod.yaml").touch()
+    if stacks:
+        _add_stacks(backend, **stacks)
+
+    assert main(["init"]) == 0
+
+    assert FILE.read_text() == HEAD + PLUGINS
+    output = capsys.readouterr().out
+    assert reason in output
+    (entry,) = re.findall(r"(?m)^  (.*)", output)
+    assert yaml.safe_load(entry) == {KEY: {"value": ["kubernetes"]}}
