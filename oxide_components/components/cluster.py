@@ -26,6 +26,7 @@ from .assembly.steps import declare_cluster
 from .cilium_release import CiliumRelease
 from .control_plane import ControlPlane
 from .firewall import Firewall
+from .guards.provider_dependencies import watch_provider_dependencies
 from .guards.provider_guard import ProviderGuard
 from .guards.update_warnings import with_update_warnings
 from .network import Network
@@ -94,6 +95,7 @@ class Cluster(pulumi.ComponentResource):
         # A component's children get only the stack transformations that precede the component.
         provider_guard = ProviderGuard()
         provider_guard.watch()
+        watch_provider_dependencies()
         super().__init__(naming.TYPE_CLUSTER, name, {}, own_opts)
         warn_of_ignored_options(self, opts)
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self, get_origin
 
 import pulumi
 
+from oxide_components.components.guards.provider_dependencies import watch_provider_dependencies
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.options import warn_of_ignored_options
@@ -51,6 +52,7 @@ class Part(pulumi.ComponentResource):
     def _register(self, name: str, opts: pulumi.ResourceOptions | None) -> None:
         """Register the component. A `WorkerPool` with `join` has no spec, and calls only this."""
         load_provider_modules()
+        watch_provider_dependencies()
         self._options = opts
         self._identity: ClusterIdentity | None = None
         self._labels: pulumi.Input[Mapping[str, str]] = {}
