@@ -18,7 +18,6 @@ from typing import Any
 
 import yaml
 
-from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.settings.schema.declaration import Setting, descriptions, settings_of
 from oxide_components.settings.schema.settings import Settings
 from scripts import spec_types, typed_arguments
@@ -75,8 +74,6 @@ def declared_settings(kind: type[Any], prefix: str = "") -> Iterator[tuple[str, 
 def _row(path: str, setting: Setting, meaning: str) -> str:
     default = typed_arguments.default_text(setting)
     shown = f" `{default}` " if default else " "
-    if default and (first := first_settings({}).get(path)):
-        shown += f"(`oxide new` sets `{first}`) "
     linked = re.sub(r"docs/([\w-]+)\.md", r"[\1](\1.md)", _LATER.sub("", meaning))
     anchor = f'<a id="{path.replace("[]", "")}"></a>'
     return f"| {anchor}`{path}` | {setting.kind} |{shown}|{_later(setting, meaning)}| {linked} |"

@@ -13,6 +13,8 @@ config:
   # An object without a provider would go to the cluster of the shell's kubeconfig.
   pulumi:disable-default-providers:
     value: [kubernetes]
+  # Room for 256 nodes, unless a stack sets its own. It cannot change for an existing cluster.
+  podCidr: 10.0.128.0/17
   # Load balancers and volumes, unless a stack says otherwise: `pulumi config set --path addons.csi false`
   addons.cloudController: true
   addons.csi: true

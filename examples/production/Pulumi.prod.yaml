@@ -10,9 +10,6 @@ config:
   production:podCidr: 10.0.128.0/17 # room for 100 nodes; it cannot change later
   # Replace `current` with the CIDRs of your office or VPN.
   production:adminCidrs: [current]
-  production:talos:
-    workloadIsolation: true
-    filesystemTrim: true
   production:cilium:
     version: 1.20.6
   production:backup:
@@ -22,6 +19,4 @@ config:
       bucket: my-backups
   production:addons:
     cloudController: true
-    csi:
-      encryptedStorageClass: true
-      defaultStorageClass: hcloud-volumes-encrypted
+    csi: true

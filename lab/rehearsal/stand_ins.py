@@ -13,7 +13,12 @@ from lab.errors import LabError
 from lab.kernel import has_wireguard
 from lab.rehearsal.real_stack import RealStack, Settings
 from oxide_components.common.formats.paths import value_at
-from oxide_components.settings.safe_defaults import ENCRYPTED_DISKS, ENCRYPTED_TRAFFIC
+from oxide_components.settings.safe_defaults import (
+    ENCRYPTED_DISKS,
+    ENCRYPTED_TRAFFIC,
+    ISOLATED_WORKLOADS,
+    TRIMMED_FILESYSTEMS,
+)
 
 Object = dict[str, Any]
 
@@ -85,8 +90,9 @@ def keep_unencrypted(adapted: Settings, safe_defaults: Collection[str]) -> None:
     has_own_switch = value_at(adapted, "cilium.values.encryption.enabled") is not None
     if ENCRYPTED_TRAFFIC not in safe_defaults and not has_own_switch:
         adapted["cilium"].setdefault("encryption", "none")
-    if ENCRYPTED_DISKS not in safe_defaults:
-        adapted["talos"].setdefault("diskEncryption", False)
+    for setting in (ENCRYPTED_DISKS, ISOLATED_WORKLOADS, TRIMMED_FILESYSTEMS):
+        if setting not in safe_defaults:
+            adapted["talos"].setdefault(setting.removeprefix("talos."), False)
 
 
 def place_kubernetes(directory: Path, real: RealStack) -> None:

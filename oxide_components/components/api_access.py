@@ -29,7 +29,6 @@ from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.provider.rotation.keyring import rotated_kubeconfig, without_rotation
 
-from .addons.wiring import guarded_addons
 from .api_load_balancer import ApiLoadBalancer
 from .servers.control_planes import PlannedControlPlanes
 
@@ -71,7 +70,7 @@ class ApiAccess:
                 # list. Other clusters do not need the list.
                 nodes=node_names if plan.etcd_snapshot else [],
                 restore_from=cast_input(plan.etcd_snapshot),
-                addons=guarded_addons(plan.config),
+                addons=cast_input(plan.guarded_addons),
                 control_plane=first,
                 talosconfig=cast_input(talosconfig),
                 can_fail_over=len(nodes) > 1,

@@ -28,7 +28,7 @@ from oxide_components.provider.addons.metadata_policy import metadata_rules
 from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of
-from oxide_components.settings.safe_defaults import with_encryption
+from oxide_components.settings.safe_defaults import with_node_defaults
 
 from .addons.helm_release import helm_release
 from .addons.lost_changes import restore_count
@@ -216,7 +216,7 @@ def _values(cluster: Assembly) -> pulumi.Input[Mapping[str, Any]]:
             worker_count=config.untainted_workers,
             network_cidr=str(config.network.cidr),
             pod_cidr=str(config.pod_cidr),
-            modes=with_encryption(config, safe_defaults).cilium,
+            modes=with_node_defaults(config, safe_defaults).cilium,
             user_values=user_values,
             version=chart_version,
         ),

@@ -30,10 +30,13 @@ ENCRYPTION_PARAMETERS: Final = {
 """The driver decrypts a volume in its node-publish step."""
 
 
-def storage_classes(driver: CsiAddon) -> list[dict[str, Any]]:
+def storage_classes(
+    driver: CsiAddon, encrypted_parameters: Mapping[str, str] | None = None
+) -> list[dict[str, Any]]:
+    """`driver` must have its defaults, which `safe_defaults` fills in."""
     classes = [_storage_class(VOLUMES, driver)]
     if driver.encrypted_storage_class:
-        parameters = dict(ENCRYPTION_PARAMETERS)
+        parameters = dict(encrypted_parameters or ENCRYPTION_PARAMETERS)
         classes.append({**_storage_class(ENCRYPTED_VOLUMES, driver), "extraParameters": parameters})
     return classes
 
@@ -42,6 +45,12 @@ def is_encrypted(storage_class: Mapping[str, Any]) -> bool:
     """Return whether a storage class encrypts its volumes. A user's own Secret encrypts too."""
     parameters = storage_class.get("extraParameters")
     return isinstance(parameters, Mapping) and all(map(parameters.get, ENCRYPTION_PARAMETERS))
+
+
+def uses_own_passphrase(storage_class: Mapping[str, Any]) -> bool:
+    """Return whether a storage class names the Secret with Oxide's passphrase."""
+    parameters = storage_class.get("extraParameters")
+    return isinstance(parameters, Mapping) and ENCRYPTION_PARAMETERS.items() <= parameters.items()
 
 
 def _storage_class(name: str, driver: CsiAddon) -> dict[str, Any]:

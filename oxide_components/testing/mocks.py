@@ -13,7 +13,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.mocked import ADDRESS
 from oxide_components.provider.rotation.keyring import Keyring
 from oxide_components.settings.cilium_values import merge
-from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
+from oxide_components.settings.safe_defaults import defaults_of_new_cluster
 
 from .values import CLIENT_CONFIGURATION, IMAGES, JOIN, KUBECONFIG, MACHINE_SECRETS, plain
 
@@ -99,7 +99,7 @@ def _identity(inputs: _Values, number: int) -> _Values:
         "cilium_version": inputs.get("cilium_version") or versions.DEFAULT_CILIUM_VERSION,
         "admin_cidrs": [ADDRESS] if inputs.get("detect_admin_cidrs") else [],
         "first_generation": inputs.get("generation"),
-        "safe_defaults": list(SAFE_DEFAULTS),
+        "safe_defaults": defaults_of_new_cluster(talos, inputs.get("unsuitable_defaults") or ()),
         "uid": f"{number:016x}",
     }
 

@@ -67,6 +67,7 @@ class Options:
             **self.settings,
         }
         template = yaml.safe_load((ROOT / "template" / "Pulumi.yaml").read_text())
+        settings.setdefault("podCidr", template["config"]["podCidr"])
         for addon in (key for key in template["config"] if key.startswith("addons.")):
             # Any setting of an add-on enables it.
             if not any(key.startswith(addon) for key in settings):

@@ -9,7 +9,7 @@ import pytest
 from oxide_components import testing
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.commands.manual import look_up
-from oxide_components.commands.new.first_settings import SECURE_SETTINGS
+from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.common.facts.versions import HCLOUD_CCM_CHART_VERSION
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT, production_example
@@ -55,7 +55,7 @@ def _run(example: str, **config: object) -> testing.Recorder:
 
 def test_no_new_cluster_depends_on_the_certificate_approver() -> None:
     """Without approved certificates, `kubectl logs` cannot show why a first update has failed."""
-    new_project_settings = raw(SECURE_SETTINGS)
+    new_project_settings = raw(first_settings({}))
     example_settings = production_example.settings()
 
     for settings in (new_project_settings, example_settings):

@@ -6,12 +6,12 @@ from functools import cache
 
 import pytest
 
-from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from oxide_components.common.facts import firewall_rules, hetzner_limits
 from oxide_components.common.facts.naming import LABEL_KUBERNETES_ATTEMPT
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
 from oxide_components.provider.nodes import journal
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 from tests.support import ROOT
 
 PACKAGE = ROOT / "oxide_components"
@@ -166,11 +166,11 @@ def test_the_default_firewalls_open_only_the_documented_ports(
     assert all(re.search(rf"\b{rule.port}\b", SECURITY) for rule in rules)
 
 
-def test_the_security_page_lists_the_hardening_settings_of_oxide_new() -> None:
-    rows = re.findall(r"^\|.*`oxide new`.*\|(.*)\|$", SECURITY, re.MULTILINE)
-    written = SECURE_SETTINGS
+def test_the_security_page_lists_the_safe_defaults_as_on() -> None:
+    rows = re.findall(r"^\|.*\| (?:On|WireGuard)\b.*\|(.*)\|$", SECURITY, re.MULTILINE)
+    unlisted = set(SAFE_DEFAULTS) - set(re.findall(r"`(.+?)`", "".join(rows)))
 
-    assert set(re.findall(r"`(.+?)`", "".join(rows))) == written.keys() - {"talos.filesystemTrim"}
+    assert unlisted == {"talos.filesystemTrim"}
 
 
 def test_the_documented_hetzner_limits_match_the_code() -> None:

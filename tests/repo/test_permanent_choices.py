@@ -15,6 +15,7 @@ from oxide_components.commands.manual import look_up
 from oxide_components.commands.new.first_settings import first_settings
 from tests.support import ROOT
 from tests.support.recipes import code
+from tests.support.template import TEMPLATE_POD_CIDR
 
 TEMPLATE = (ROOT / "template" / "__main__.py").read_text()
 APP_SETTINGS = {"app:proxy": "http://proxy.example.com", "app:token": "t" * 64}
@@ -68,7 +69,7 @@ def _choices_of(run: testing.Recorder) -> dict[str, set[Any]]:
 
 @pytest.fixture(scope="module")
 def of_oxide_new():
-    return _choices(TEMPLATE, _nested(first_settings({})))
+    return _choices(TEMPLATE, _nested(first_settings({"podCidr": TEMPLATE_POD_CIDR})))
 
 
 @pytest.mark.parametrize(

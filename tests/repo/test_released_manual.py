@@ -26,6 +26,8 @@ def _samples() -> Iterator[Any]:
 
 @pytest.mark.parametrize("program", list(_samples()))
 def test_a_sample_of_the_last_release_declares_servers(program: str) -> None:
-    stack = testing.run(lambda: exec(program, {}), config=CONFIG)  # noqa: S102  our own manual
+    mocks = testing.Mocks({"organization/office/prod": {"outputs": {"cidrs": ["203.0.113.7"]}}})
+
+    stack = testing.run(lambda: exec(program, {}), config=CONFIG, mocks=mocks)  # noqa: S102  our own manual
 
     assert stack.of_type("hcloud:index/server:Server")

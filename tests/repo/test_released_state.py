@@ -74,6 +74,7 @@ SET_BY_PLUGIN = frozenset(
     f"oxide:index:{name}"
     for name in (
         *(f"{kind}.kubeconfig" for kind in ("Bootstrap", "Roster", "RunningKubernetes")),
+        "ExistingClasses.deleting",
         "Node.machine_configuration",
         "RunningVersions.running",
     )

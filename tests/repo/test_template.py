@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 import yaml
 
-from oxide_components import plugin
+from oxide_components import plugin, testing
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT
 from tests.support.released import LAST, by_number
 from tests.support.stack_values import raw
+from tests.support.template import TEMPLATE_POD_CIDR
 
 TEMPLATE = ROOT / "template"
 
@@ -40,6 +41,7 @@ def test_a_clone_runs_the_same_program_as_a_new_project() -> None:
 
 def test_the_manual_shows_the_templates_program() -> None:
     _, _, program = (TEMPLATE / "__main__.py").read_text().partition("\n\n")
+    program, _, _ = program.partition("\n#")
 
     assert f"```python\n{program}```" in (ROOT / "docs" / "project.md").read_text()
 
@@ -82,3 +84,18 @@ def test_scripts_run_in_wsl_after_a_checkout_by_git_for_windows(
 
     for script in (folder / "bin").iterdir():
         assert (tmp_path / "out" / "bin" / script.name).read_bytes() == script.read_bytes()
+
+
+def test_the_templates_comment_declares_an_object_in_the_cluster() -> None:
+    program = (TEMPLATE / "__main__.py").read_text().replace("\n#     ", "\n")
+
+    run = testing.run(lambda: exec(program, {}), config={"adminCidrs": ["203.0.113.7"]})  # noqa: S102
+
+    assert run.of_type("kubernetes:core/v1:Namespace")
+
+
+def test_every_stack_of_a_new_project_has_room_for_100_nodes() -> None:
+    config = ClusterConfig.parse({"podCidr": TEMPLATE_POD_CIDR, "workers": "97"})
+
+    assert config.control_planes + config.workers == 100
+    assert config.warnings == ()

@@ -21,7 +21,7 @@ from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.parsing.stack_file import StackFile
 from oxide_components.settings.parsing.unknown_keys import TOKEN
 from oxide_components.settings.schema.invalid_values import INVALID
-from oxide_components.settings.schema.settings import Settings
+from oxide_components.settings.schema.settings import SETTINGS_BY_KEY, Settings
 
 from .config_paths import PathError, set_path, top_key
 from .dependency import project_template
@@ -118,6 +118,8 @@ def _config(draft: Draft, reader: Reader) -> dict[str, Any]:
     for path, default in project_template()["config"].items():
         if top_key(path) == "addons":
             config["addons"].setdefault(path.removeprefix("addons."), default)
+        elif path in SETTINGS_BY_KEY:
+            config.setdefault(path, default)
     return config
 
 

@@ -7,10 +7,13 @@ built with v1.13.0 of that library.
 
 from typing import Final
 
-from .versions import Minor
+from .versions import Minor, Version
 
 NEWER_TALOS: Final = Minor(1, 14)
 """The first Talos version with document kinds that Pulumi's Talos provider cannot read."""
+
+ISOLATION_TALOS: Final = Version(1, 14, 2)
+"""The first release in which workload isolation works: it has the fix of siderolabs/talos#14374."""
 
 SYSTEM_VOLUMES: Final = ("STATE", "EPHEMERAL")
 """

@@ -10,6 +10,8 @@ The URL at which a POST request registers a schematic with the Talos Image Facto
 builds images only for registered schematics.
 """
 
+ISCSI_TOOLS: Final = "siderolabs/iscsi-tools"
+
 
 def schematic_of(extensions: Iterable[str]) -> str:
     """

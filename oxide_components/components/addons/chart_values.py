@@ -3,7 +3,7 @@
 Cilium's values are in the `cilium_values` module.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import pulumi
@@ -16,12 +16,10 @@ from oxide_components.settings.chart_lists import (
     TOLERATE_ALL,
     TOLERATE_NOT_READY,
     mappings_in,
-    storage_classes,
 )
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.helm_switches import POD_ROUTES
-from oxide_components.settings.schema.charts import CsiAddon
 
 from .credentials import Credentials
 from .objects import ON_CONTROL_PLANES, variables
@@ -71,7 +69,10 @@ def cloud_controller_values(config: ClusterConfig, credentials: Credentials) -> 
 
 
 def csi_values(
-    config: ClusterConfig, driver: CsiAddon, network_id: pulumi.Input[str], credentials: Credentials
+    config: ClusterConfig,
+    classes: pulumi.Input[Sequence[Mapping[str, Any]]],
+    network_id: pulumi.Input[str],
+    credentials: Credentials,
 ) -> dict[str, Any]:
     """Return the Helm values for the hcloud-csi chart."""
     replicas = min(2, config.control_planes)
@@ -96,7 +97,7 @@ def csi_values(
             # Run on tainted nodes too, so that PVCs work there.
             "tolerations": [TOLERATE_ALL],
         },
-        "storageClasses": storage_classes(driver),
+        "storageClasses": classes,
     }
 
 

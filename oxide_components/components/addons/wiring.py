@@ -14,7 +14,12 @@ from oxide_components.common.facts.naming import (
     ENCRYPTION_SECRET,
     PASSPHRASE_KEY,
 )
-from oxide_components.engine.component import computed, unknown_if_skipped
+from oxide_components.engine.component import (
+    apply_all,
+    computed,
+    none_if_unknown,
+    unknown_if_skipped,
+)
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
@@ -42,7 +47,7 @@ from oxide_components.settings.checks.upgrade_steps import volumes_deadline
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import input_of
-from oxide_components.settings.safe_defaults import RETAINED_VOLUMES
+from oxide_components.settings.safe_defaults import RETAINED_VOLUMES, with_class_defaults
 from oxide_components.settings.schema.charts import (
     SETTING_OF_RELEASE,
     Chart,
@@ -60,14 +65,14 @@ from .objects import fixed_secret, id_text, named, options_after
 from .rollouts import Rollouts
 
 
-def guarded_addons(config: ClusterConfig) -> list[str]:
+def guarded_addons(config: ClusterConfig, safe_defaults: Sequence[str]) -> list[str]:
     """Return the enabled add-ons that cannot be disabled while Services or volumes use them."""
     controller = config.addons.cloud_controller
     driver = config.addons.csi
     wanted = {
         CLOUD_CONTROLLER: controller is not None,
         CSI: driver is not None,
-        ENCRYPTION: driver is not None and driver.encrypted_storage_class,
+        ENCRYPTION: driver and with_class_defaults(driver, safe_defaults).encrypted_storage_class,
     }
     return [name for name, is_on in wanted.items() if is_on]
 
@@ -81,6 +86,7 @@ class Addons:
 
     credentials: Credentials | None = None
     """The Secret with the Hetzner token. None without the cloud controller and the CSI driver."""
+    _storage_classes: pulumi.Input[Sequence[Mapping[str, Any]]] = ()
     _deleting_classes: pulumi.Input[Sequence[str]] = ()
 
     def __init__(
@@ -91,8 +97,10 @@ class Addons:
         kubeconfig: pulumi.Input[str],
         rollouts: Rollouts,
         scope: Scope,
+        safe_defaults: pulumi.Output[Sequence[str]],
     ) -> None:
         self._config = config
+        self._safe_defaults = safe_defaults
         self._network_id = network_id
         self._in_cluster = in_cluster
         self._kubeconfig = kubeconfig
@@ -100,12 +108,12 @@ class Addons:
         self.rollouts = rollouts
         self.before_cilium = waits_for([rollouts.baseline])
 
-    def declare_early(self, account: Account, safe_defaults: pulumi.Output[Sequence[str]]) -> None:
+    def declare_early(self, account: Account) -> None:
         """Declare the cloud controller. Nodes run no ordinary pods until it initializes them."""
         opts = self._in_cluster
-        if (driver := self._config.addons.csi) and driver.reclaim_policy is None:
-            self._deleting_classes = self._existing_classes(safe_defaults)
-        if guarded_addons(self._config):
+        if driver := self._config.addons.csi:
+            self._plan_classes(driver)
+        if driver or self._config.addons.cloud_controller:
             name = self._scope.name("hcloud")
             self.credentials = hcloud_credentials(name, account, self._network_id, opts)
         if (controller := self._config.addons.cloud_controller) and self.credentials:
@@ -113,17 +121,25 @@ class Addons:
             opts = options_after(opts, self.before_cilium)
             self.before_cilium = [self._release("cloud-controller", controller, values, opts)]
 
-    def _existing_classes(
-        self, safe_defaults: pulumi.Output[Sequence[str]]
-    ) -> pulumi.Output[list[str]]:
-        retains = safe_defaults.apply(lambda recorded: RETAINED_VOLUMES in recorded)
+    def _plan_classes(self, driver: CsiAddon) -> None:
+        """Let the record and the existing classes decide what the settings leave open."""
+        retains = self._safe_defaults.apply(lambda recorded: RETAINED_VOLUMES in recorded)
         props = ExistingClassesProps(
-            kubeconfig=cast_input(self._kubeconfig), retains_by_default=cast_input(retains)
+            kubeconfig=cast_input(self._kubeconfig),
+            retains_by_default=cast_input(retains),
+            has_policy=driver.reclaim_policy is not None,
         )
         name = self._scope.name("existing-classes")
-        classes = ExistingClasses(name, props, self._scope.options())
-        unknown_if_skipped(classes, "deleting")
-        return pulumi.Output.unsecret(classes.deleting)
+        existing = ExistingClasses(name, props, self._scope.options())
+        unknown_if_skipped(existing, "deleting")
+        if driver.reclaim_policy is None:
+            self._deleting_classes = pulumi.Output.unsecret(existing.deleting)
+        self._storage_classes = apply_all(
+            partial(_storage_classes, driver),
+            self._safe_defaults,
+            none_if_unknown(existing.default_class),
+            none_if_unknown(existing.encrypted_parameters),
+        )
 
     def await_cilium(self, release: kubernetes.helm.v3.Release) -> pulumi.Resource:
         """Wait for Cilium, and for the cloud controller, which tells load balancers of drains."""
@@ -138,7 +154,7 @@ class Addons:
         is_secret = "addons" in self._config.secret_keys and reads_stack(self._config.form)
         has_approver = self._config.signs_kubelet_certificates
         objects_of = partial(_objects, enabled, is_secret=is_secret, has_approver=has_approver)
-        objects = computed(objects_of, self._deleting_classes, *values)
+        objects = computed(objects_of, self._storage_classes, self._deleting_classes, *values)
         props = ReleaseDriftProps(
             cluster_name=self._config.cluster_name,
             releases=[type(chart).chart for chart in enabled],
@@ -205,24 +221,32 @@ class Addons:
     ) -> pulumi.Resource:
         if end := volumes_deadline(driver.version, versions.today()):
             pulumi.log.warn(spelled(f"{end}; `oxide diagnose` shows what to do"))
+
+        def secrets(safe_defaults: Sequence[str]) -> list[pulumi.Resource]:
+            is_needed = ENCRYPTION in guarded_addons(self._config, safe_defaults)
+            return [self._encryption_secret(after)] if is_needed else []
+
+        # The record is known in every preview, so the preview has these resources too.
+        after_secret = pulumi.ResourceOptions(depends_on=self._safe_defaults.apply(secrets))
+        opts = options_after(self._in_cluster, after).merge(after_secret)
+        network_id = id_text(self._network_id)
+        values = csi_values(self._config, self._storage_classes, network_id, credentials)
+        return self._release("csi", driver, values, opts)
+
+    def _encryption_secret(self, after: list[pulumi.Input[pulumi.Resource]]) -> Any:
         scope = self._scope
-        opts = self._in_cluster
-        if driver.encrypted_storage_class:
-            # Wait for the nodes, because this looks for an existing passphrase in the cluster.
-            props = PassphraseProps(
-                kubeconfig=cast_input(self._kubeconfig),
-                cluster_name=self._config.cluster_name,
-                network_id=cast_input(id_text(self._network_id)),
-                delete_volumes=self._config.delete_volumes,
-            )
-            passphrase = Passphrase(
-                scope.name("csi-passphrase"), props, scope.options(depends_on=after)
-            )
-            name = scope.name("csi-encryption")
-            texts = {PASSPHRASE_KEY: passphrase.value}
-            after = [*after, fixed_secret(name, named(ENCRYPTION_SECRET), texts, opts)]
-        values = csi_values(self._config, driver, id_text(self._network_id), credentials)
-        return self._release("csi", driver, values, options_after(opts, after))
+        props = PassphraseProps(
+            kubeconfig=cast_input(self._kubeconfig),
+            cluster_name=self._config.cluster_name,
+            network_id=cast_input(id_text(self._network_id)),
+            delete_volumes=self._config.delete_volumes,
+        )
+        # Wait for the nodes, because this looks for an existing passphrase in the cluster.
+        opts = scope.options(depends_on=after)
+        passphrase = Passphrase(scope.name("csi-passphrase"), props, opts)
+        name = scope.name("csi-encryption")
+        texts = {PASSPHRASE_KEY: passphrase.value}
+        return fixed_secret(name, named(ENCRYPTION_SECRET), texts, self._in_cluster)
 
     def _release(
         self, name: str, addon: Chart, values: Mapping[str, Any], opts: pulumi.ResourceOptions
@@ -254,8 +278,20 @@ class Addons:
         return release
 
 
+def _storage_classes(
+    driver: CsiAddon,
+    safe_defaults: Sequence[str],
+    existing_default: str | None,
+    existing_parameters: Mapping[str, str] | None,
+) -> list[dict[str, Any]]:
+    # Only the default yields to another tool's class of the same name.
+    parameters = existing_parameters if driver.encrypted_storage_class is None else None
+    return storage_classes(with_class_defaults(driver, safe_defaults, existing_default), parameters)
+
+
 def _objects(
     charts: Sequence[Chart],
+    classes: Sequence[Mapping[str, Any]],
     deleting: Sequence[str],
     *user_values: Mapping[str, Any],
     is_secret: bool,
@@ -266,7 +302,7 @@ def _objects(
         has_secret_names = is_secret and "storageClasses" in values
         merged = values
         if isinstance(chart, CsiAddon):
-            own = {"storageClasses": storage_classes(chart)}
+            own = {"storageClasses": classes}
             merged = with_reclaim_policies(merge(own, values), chart, deleting)
         objects += chart_objects(type(chart).chart, merged, is_secret=has_secret_names)
     return dump(objects)

@@ -121,10 +121,14 @@ class CsiDict(ChartDict, total=False):
     encrypted_storage_class: bool | None
     """
     Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS. A
-    destroy that keeps volumes stops until you have saved the passphrase. Default: `false`.
+    destroy that keeps volumes stops until you have saved the passphrase. Default: true for a new
+    cluster, unless `values` replaces the `storage_classes`.
     """
     default_storage_class: str | None
-    """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
+    """
+    Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`. Default:
+    the encrypted class for a new cluster, unless a restore or migration brings a default class.
+    """
     reclaim_policy: Literal["Retain", "Delete"] | None
     """
     Whether the storage classes keep a volume when its PVC is deleted (`Retain`), or delete it with
@@ -367,19 +371,20 @@ class TalosDict(TypedDict, total=False):
     disk_encryption: bool | None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID. Default: true, except for nodes whose patches have their own keys, and an unencrypted
+    UUID. Default: true, except for a partition that a patch gives its own keys, and an unencrypted
     cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
     """
     workload_isolation: bool | None
     """
     Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
     own services. Requires Talos 1.14; before 1.14.2, nodes are NotReady for minutes after each
-    boot. A change drains the nodes. Default: `false`.
+    boot. Default: true for a new cluster, with some exceptions. A change drains the nodes.
     """
     filesystem_trim: bool | None
     """
-    Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. A change
-    may drain the nodes. Default: `false`.
+    Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. Default:
+    true for a new cluster with that version, unless `talos.image` is set. A change may drain the
+    nodes.
     """
     signed_kubelet_certificates: bool | None
     """

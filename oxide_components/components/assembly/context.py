@@ -2,13 +2,13 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import pulumi
 
 from oxide_components.clients.hetzner.account import Account
-from oxide_components.components.addons.wiring import Addons
+from oxide_components.components.addons.wiring import Addons, guarded_addons
 from oxide_components.components.api_load_balancer import ApiLoadBalancer
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.firewall import Firewall
@@ -26,6 +26,7 @@ from oxide_components.provider.hetzner.ssh_key import SshKey
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 from .rotation import Rotation
@@ -84,11 +85,19 @@ class Assembly:
     @cached_property
     def safe_defaults(self) -> pulumi.Output[Sequence[str]]:
         """See `settings.safe_defaults`. Empty while `--target` skips the update of the record."""
-        # A preview treats a missing output as unknown, and `future` turns that into None.
-        recorded: pulumi.Output[Any] = pulumi.Output.from_input(
-            self.identity.safe_defaults.future()
-        )
-        return recorded.apply(lambda settings: settings or ())
+
+        async def recorded() -> Sequence[str]:
+            if not await self.identity.contract.is_known():
+                # Pulumi would delete what a missing default leaves undeclared.
+                return SAFE_DEFAULTS
+            # A preview treats a missing output as unknown, and `future` turns that into None.
+            return await self.identity.safe_defaults.future() or ()
+
+        return pulumi.Output.from_input(recorded())
+
+    @cached_property
+    def guarded_addons(self) -> pulumi.Output[list[str]]:
+        return self.safe_defaults.apply(partial(guarded_addons, self.config))
 
     @property
     def firewalls(self) -> list[Firewall]:

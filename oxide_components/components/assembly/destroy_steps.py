@@ -6,7 +6,6 @@ import pulumi
 
 from oxide_components.common.facts import naming
 from oxide_components.components.addons.objects import id_text
-from oxide_components.components.addons.wiring import guarded_addons
 from oxide_components.components.joined.updates import ends_of_pools
 from oxide_components.engine.properties import cast_input
 from oxide_components.provider.addons.addon_guard import ENCRYPTION
@@ -32,6 +31,7 @@ def declare_cloud_cleanup(cluster: Assembly) -> pulumi.Resource:
     """
     config = cluster.config
     has_routes = config.cilium.routing_mode == "native"
+    has_encryption = cluster.guarded_addons.apply(lambda addons: ENCRYPTION in addons)
     return CloudCleanup(
         cluster.scope.name("cloud-cleanup"),
         CloudCleanupProps(
@@ -39,7 +39,7 @@ def declare_cloud_cleanup(cluster: Assembly) -> pulumi.Resource:
             pod_cidr=str(config.pod_cidr),
             route_prefix_length=config.network.node_cidr_mask_size if has_routes else 0,
             delete_volumes=config.delete_volumes,
-            encrypted_volumes=ENCRYPTION in guarded_addons(config),
+            encrypted_volumes=cast_input(has_encryption),
             is_protected=config.deletion_protection,
         ),
         # Everything that connects to the cluster waits for this resource, and so for the firewalls.

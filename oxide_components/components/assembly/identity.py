@@ -14,7 +14,7 @@ from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import after_outputs, hetzner_labels
-from oxide_components.settings.safe_defaults import choices
+from oxide_components.settings.safe_defaults import choices, unsuitable_defaults
 
 from . import resource_args
 from .context import Assembly
@@ -51,6 +51,7 @@ def declare_identity(cluster: Assembly) -> ClusterIdentity:
         unmet_needs="" if _has_own_check(cluster) else cast_input(unmet_needs(config)),
         is_restore=_is_restore(config),
         choices=choices(config),
+        unsuitable_defaults=unsuitable_defaults(config),
     )
     return ClusterIdentity(scope.name("identity"), props, options)
 

@@ -76,9 +76,15 @@ def declare_cloud_controller(cluster: Assembly) -> Addons:
     kubeconfig = cluster.control_plane.current_kubeconfig
     rollouts = Rollouts(cluster.config, cluster.nodes, cluster.control_plane.rollout, cluster.scope)
     addons = Addons(
-        cluster.config, network_id, cluster.in_cluster, kubeconfig, rollouts, cluster.scope
+        cluster.config,
+        network_id,
+        cluster.in_cluster,
+        kubeconfig,
+        rollouts,
+        cluster.scope,
+        cluster.safe_defaults,
     )
-    addons.declare_early(cluster.account, cluster.safe_defaults)
+    addons.declare_early(cluster.account)
     return addons
 
 

@@ -44,6 +44,7 @@ def declare_control_planes(
         client_configuration=cluster.secrets.client_configuration,
         balancer=cluster.balancer,
         etcd_snapshot=cluster.etcd_snapshot,
+        guarded_addons=cluster.guarded_addons,
     )
     cluster.control_plane.declare(
         plan,

@@ -34,7 +34,11 @@ from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, n
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.outputs import hetzner_labels, input_of
-from oxide_components.settings.safe_defaults import ENCRYPTED_DISKS
+from oxide_components.settings.safe_defaults import (
+    ENCRYPTED_DISKS,
+    ISOLATED_WORKLOADS,
+    TRIMMED_FILESYSTEMS,
+)
 from oxide_components.settings.schema.invalid_values import Pending, known
 from oxide_components.settings.schema.settings import Settings, WorkerPoolConfig
 
@@ -154,9 +158,11 @@ def cluster_args(cluster: Assembly) -> ClusterArgs:
         facts["schematic_source"] = list(config.schematic_source)
         facts["pins_schematic"] = not config.talos.given("image")
     if config.talos.disk_encryption is None:
-        # None instead of False, so that the stack output `join` of an older cluster stays the same.
-        is_on = cluster.safe_defaults.apply(lambda recorded: ENCRYPTED_DISKS in recorded or None)
-        facts["disk_encryption"] = facts["encrypts_by_default"] = cast(bool, is_on)
+        facts["disk_encryption"] = facts["encrypts_by_default"] = _default(cluster, ENCRYPTED_DISKS)
+    if config.talos.workload_isolation is None:
+        facts["workload_isolation"] = _default(cluster, ISOLATED_WORKLOADS)
+    if config.talos.filesystem_trim is None:
+        facts["filesystem_trim"] = _default(cluster, TRIMMED_FILESYSTEMS)
     return ClusterArgs(
         **facts,
         kubernetes_version=identity.kubernetes_version,
@@ -169,6 +175,11 @@ def cluster_args(cluster: Assembly) -> ClusterArgs:
         # `patches_of`.
         config_patches=input_of(config.talos.patches, lambda patches: patches.all),
     )
+
+
+def _default(cluster: Assembly, setting: str) -> bool:
+    # None instead of False, so that the stack output `join` of an older cluster stays the same.
+    return cast(bool, cluster.safe_defaults.apply(lambda recorded: setting in recorded or None))
 
 
 def patches_to_preview(config: ClusterConfig) -> set[tuple[str, tuple[str, ...]]]:

@@ -5,7 +5,7 @@ Build the config documents that Oxide adds to the machine config that Talos gene
 because Talos rejects JSON patches for a config with several documents.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, NotRequired
 
@@ -23,7 +23,10 @@ from oxide_components.common.facts.naming import (
 from oxide_components.common.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.properties import cast_input
-from oxide_components.settings.checks.disk_encryption import encryption_documents, has_disk_keys
+from oxide_components.settings.checks.disk_encryption import (
+    protection_documents,
+    volumes_without_keys,
+)
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 
 if TYPE_CHECKING:
@@ -86,7 +89,7 @@ class ClusterFacts(Ranges):
     disk_encryption: NotRequired[bool]
     """Encrypt the partitions STATE and EPHEMERAL of new servers. Default: false."""
     encrypts_by_default: NotRequired[bool]
-    """Whether `disk_encryption` yields to patches that have their own keys. Default: false."""
+    """Whether `disk_encryption` omits a partition that a patch gives keys. Default: false."""
     has_csi: NotRequired[bool]
     """Whether the CSI driver attaches volumes, which no patch may format. Default: false."""
     workload_isolation: NotRequired[bool]
@@ -210,11 +213,14 @@ def own_patch(
     cluster: ClusterFacts, node: NodeFacts, user_patches: Sequence[str], *, is_worker: bool
 ) -> str:
     """Return Oxide's patch for a node, which applies before `user_patches`."""
-    if cluster.get("encrypts_by_default") and has_disk_keys(user_patches):
-        # Talos would add the patch's keys to Oxide's, which would still unlock the disk.
-        cluster = {**cluster, "disk_encryption": False}
+    volumes = volumes_without_keys(user_patches if cluster.get("encrypts_by_default") else ())
+    protections = protection_documents(
+        volumes if cluster.get("disk_encryption") else (),
+        isolates=bool(cluster.get("workload_isolation")),
+        trims=bool(cluster.get("filesystem_trim")),
+    )
     documents = worker_documents if is_worker else control_plane_documents
-    return to_patch(documents(cluster, node))
+    return to_patch([*documents(cluster, node), *protections])
 
 
 def with_own_patch(profile: NodeProfile, cluster: ClusterFacts, node: NodeFacts) -> NodeProfile:
@@ -296,18 +302,7 @@ def _documents(
             for address in cluster["control_plane_addresses"]
         ),
         *_links(cluster, node),
-        *_optional_documents(cluster),
     ]
-
-
-def _optional_documents(cluster: ClusterFacts) -> Iterator[Document]:
-    if cluster.get("disk_encryption"):
-        yield from encryption_documents(allows_discards=bool(cluster.get("filesystem_trim")))
-    if cluster.get("workload_isolation"):
-        yield _document("SecurityProfileConfig", workloadIsolation=True)
-    if cluster.get("filesystem_trim"):
-        # Write the interval as Talos normalizes it, so that it never shows up as drift.
-        yield _document("FilesystemTrimConfig", interval="168h0m0s")
 
 
 def _links(cluster: ClusterFacts, node: NodeFacts) -> list[Document]:

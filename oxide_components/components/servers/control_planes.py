@@ -37,6 +37,7 @@ class PlannedControlPlanes:
     balancer: ApiLoadBalancer | None
     etcd_snapshot: pulumi.Input[str | None]
     """The local file to restore if no control plane has etcd data."""
+    guarded_addons: pulumi.Input[Sequence[str]]
 
     @property
     def nodes(self) -> list[PlannedNode]:

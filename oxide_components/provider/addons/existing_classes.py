@@ -1,13 +1,14 @@
 """
-Records which of a cluster's storage classes delete their volumes.
+Records what the cluster's storage classes have that the CSI driver's Helm values must keep.
 
-Kubernetes cannot change the reclaim policy of a class. Even a new stack can have classes before
-Oxide installs the CSI driver, from a restored snapshot or a migrated cluster.
+Kubernetes cannot change the reclaim policy or parameters of a class. Even a new stack can have
+classes before Oxide installs the CSI driver, from a restored snapshot or a migrated cluster.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import Any, Final
 
 import pulumi
 
@@ -21,6 +22,9 @@ from oxide_components.engine.properties import Properties, Secret, is_known, rec
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.chart_lists import ALL_CLASSES
+from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, NO_STORAGE_CLASS, VOLUMES
+
+_IS_DEFAULT: Final = "storageclass.kubernetes.io/is-default-class"
 
 
 @record
@@ -28,8 +32,14 @@ class ExistingClassesProps(Properties):
     kubeconfig: Secret = ""
     retains_by_default: bool = True
     """If false, the cluster is known to have classes with the policy `Delete`."""
+    has_policy: bool = False
+    """Whether the settings choose the policy, which can change it without this record."""
     deleting: Sequence[str] | None = None
     """The names of the classes with the policy `Delete`."""
+    default_class: str | None = None
+    """The value of `defaultStorageClass` that keeps the default which the cluster had at first."""
+    encrypted_parameters: Mapping[str, str] | None = None
+    """The parameters of the encrypted class that the cluster had at first."""
 
 
 class ExistingClassesLifeCycle(LifeCycle[ExistingClassesProps]):
@@ -46,31 +56,69 @@ class ExistingClassesLifeCycle(LifeCycle[ExistingClassesProps]):
         if news.kubeconfig and is_known(news.kubeconfig):
             # An unreachable cluster must not block the update that repairs it.
             with suppress(OxideError):
-                return _observed(news, KubernetesApi(news.kubeconfig, QUICK_API_TIMEOUT))
+                return _first_observed(news, KubernetesApi(news.kubeconfig, QUICK_API_TIMEOUT))
         return news if news.retains_by_default else replace(news, deleting=[ALL_CLASSES])
 
     def create(self, props: ExistingClassesProps) -> ExistingClassesProps:
         if props.deleting is None:
-            props = _observed(props, KubernetesApi(props.kubeconfig))
+            props = _first_observed(props, KubernetesApi(props.kubeconfig))
         return replace(props, kubeconfig="")
+
+    def diff(self, olds: ExistingClassesProps, news: ExistingClassesProps) -> bool:
+        return olds.has_policy != news.has_policy
+
+    def update(
+        self, olds: ExistingClassesProps, news: ExistingClassesProps
+    ) -> ExistingClassesProps:
+        kept = replace(olds, has_policy=news.has_policy, kubeconfig=news.kubeconfig)
+        return self.read(kept) if is_known(news.kubeconfig) else replace(kept, kubeconfig="")
+
+    def previewed(
+        self, olds: ExistingClassesProps, news: ExistingClassesProps
+    ) -> ExistingClassesProps:
+        return self.update(olds, news)
 
     def read(self, props: ExistingClassesProps) -> ExistingClassesProps:
         """Look again, because a restore can bring back other classes."""
         with suppress(OxideError):
-            props = _observed(props, KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT))
+            classes = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).items(STORAGE_CLASSES)
+            props = _with_policies(props, classes)
         return replace(props, kubeconfig="")
 
 
 class ExistingClasses(Resource[ExistingClassesProps], life_cycle=ExistingClassesLifeCycle):
-    """A resource that lets the cluster's storage classes keep their reclaim policy."""
+    """A resource that lets the cluster's storage classes keep their reclaim policy and default."""
 
     deleting: pulumi.Output[list[str]]
+    default_class: pulumi.Output[str | None]
+    encrypted_parameters: pulumi.Output[dict[str, str] | None]
 
 
-def _observed(props: ExistingClassesProps, api: KubernetesApi) -> ExistingClassesProps:
+def _first_observed(props: ExistingClassesProps, api: KubernetesApi) -> ExistingClassesProps:
+    classes = api.items(STORAGE_CLASSES)
+    parameters = {entry["metadata"]["name"]: entry.get("parameters") for entry in classes}
+    return replace(
+        _with_policies(props, classes),
+        default_class=_default_class(classes),
+        encrypted_parameters=parameters.get(ENCRYPTED_VOLUMES),
+    )
+
+
+def _default_class(classes: Sequence[Any]) -> str | None:
+    defaults = [
+        entry["metadata"]["name"]
+        for entry in classes
+        if (entry["metadata"].get("annotations") or {}).get(_IS_DEFAULT) == "true"
+    ]
+    if not defaults:
+        return None
+    own = (name for name in (ENCRYPTED_VOLUMES, VOLUMES) if name in defaults)
+    return next(own, NO_STORAGE_CLASS)
+
+
+def _with_policies(props: ExistingClassesProps, classes: Sequence[Any]) -> ExistingClassesProps:
     """Keep the record of a missing class, which `ReleaseDrift` creates again as it was."""
     policies = dict.fromkeys(props.deleting or (), "Delete")
-    classes = api.items(STORAGE_CLASSES)
     policies |= {entry["metadata"]["name"]: entry["reclaimPolicy"] for entry in classes}
     deleting = sorted(name for name, policy in policies.items() if policy == "Delete")
     return replace(props, deleting=deleting)

@@ -27,7 +27,7 @@ from oxide_components.provider.hetzner.temporary_access import TemporaryFirewall
 from oxide_components.provider.machine_config.config_validation import (
     config_refusals,
     need_refusals,
-    with_default_encryption,
+    with_default_protections,
     with_validation_state,
 )
 from oxide_components.provider.run_data.handovers import Handovers
@@ -36,6 +36,7 @@ from oxide_components.settings.checks.upgrade_steps import (
     cilium_step_problem,
     newer_versions,
 )
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 
 from .admin_address import closed_firewall_warning, detect_admin_cidrs
 from .desired_versions import skew_refusals, too_old_refusal, version_warnings
@@ -78,9 +79,10 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             kubernetes_version=kubernetes,
             contract=(olds and olds.contract) or contract_of(talos),
             first_generation=olds.first_generation if olds else news.generation,
-            safe_defaults=recorded_defaults(olds, news),
+            decided_defaults=SAFE_DEFAULTS,
         )
-        return with_validation_state(olds, with_default_encryption(filled))
+        filled = replace(filled, safe_defaults=recorded_defaults(olds, filled))
+        return with_validation_state(olds, with_default_protections(filled))
 
     def check(self, olds: IdentityProps | None, news: IdentityProps) -> Iterable[str]:
         if olds and olds.uid:
@@ -121,7 +123,7 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         lacks_address = news.detect_admin_cidrs and not olds.admin_cidrs
         # `read` gets `allows_current` from the stored outputs, which only an update changes.
         is_toggled = olds.allows_current != news.allows_current
-        is_incomplete = not olds.uid or olds.safe_defaults is None
+        is_incomplete = not olds.uid or olds.safe_defaults != news.safe_defaults
         return olds.versions != news.versions or lacks_address or is_toggled or is_incomplete
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:

@@ -47,6 +47,10 @@ class IdentityProps(ValidatedProps):
     uid: str | None = None
     empty_pools: Sequence[str] | None = None
     """The pools that a composed cluster declares with a count of 0."""
+    unsuitable_defaults: Sequence[str] = ()
+    """The safe defaults that the settings rule out. Only the creation reads them."""
+    decided_defaults: Sequence[str] | None = None
+    """The safe defaults that `safe_defaults` has decided, whether for or against."""
 
     @property
     def id(self) -> str:

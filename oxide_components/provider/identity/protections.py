@@ -196,7 +196,7 @@ PROTECTIONS: Final = (
         _PATCHES,
         _config_result(isolates_workloads),
         "turns off the isolation of pods from Talos' own services",
-        is_on=lambda settings: settings.talos.workload_isolation,
+        is_on=lambda settings: settings.talos.workload_isolation is not False,
     ),
     Protection(
         "talos.signedKubeletCertificates",
@@ -217,7 +217,9 @@ PROTECTIONS: Final = (
         (_CLEANUP, "encrypted_volumes"),
         _switch(bool),
         "turns off the encryption of volumes, and deletes its StorageClass and passphrase",
-        is_on=lambda settings: settings.addons.csi and settings.addons.csi.encrypted_storage_class,
+        is_on=lambda settings: (
+            settings.addons.csi and settings.addons.csi.encrypted_storage_class is not False
+        ),
     ),
     Protection(
         "addons.csi.defaultStorageClass",

@@ -14,7 +14,7 @@ from .config_validation import (
     config_refusals,
     need_refusals,
     packed_profiles,
-    with_default_encryption,
+    with_default_protections,
     with_validation_state,
 )
 
@@ -36,7 +36,7 @@ class ConfigCheckLifeCycle(LifeCycle[ConfigCheckProps]):
     def with_defaults(
         self, olds: ConfigCheckProps | None, news: ConfigCheckProps
     ) -> ConfigCheckProps:
-        return with_validation_state(olds, with_default_encryption(news))
+        return with_validation_state(olds, with_default_protections(news))
 
     def check(self, olds: ConfigCheckProps | None, news: ConfigCheckProps) -> Iterable[str]:
         is_whole = not news.component

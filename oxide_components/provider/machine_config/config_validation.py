@@ -46,7 +46,10 @@ from oxide_components.engine.properties import Secret, is_known, load, record
 from oxide_components.errors import WARNING, Level, Problem, listed
 from oxide_components.redaction import SECRET_TEXT, on_one_line, without_values
 from oxide_components.settings.checks.combined_patches import documents_of
-from oxide_components.settings.checks.disk_encryption import encryption_documents, has_disk_keys
+from oxide_components.settings.checks.disk_encryption import (
+    protection_documents,
+    volumes_without_keys,
+)
 from oxide_components.settings.checks.machine_config_patches import documents
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 from oxide_components.settings.checks.profile_checks import profile_problems
@@ -57,7 +60,11 @@ from oxide_components.settings.policy import (
     is_new_need,
     judge,
 )
-from oxide_components.settings.safe_defaults import ENCRYPTED_DISKS
+from oxide_components.settings.safe_defaults import (
+    ENCRYPTED_DISKS,
+    ISOLATED_WORKLOADS,
+    TRIMMED_FILESYSTEMS,
+)
 
 from .secret_drift import as_secrets_file
 from .throwaway_secrets import throwaway_secrets
@@ -125,21 +132,25 @@ def with_validation_state[P: ValidatedProps](olds: ValidatedProps | None, news: 
     return news
 
 
-def with_default_encryption[P: ValidatedProps](news: P) -> P:
-    """Add the encryption of the system disk to the profiles, if the cluster has it by default."""
-    is_unset = ENCRYPTED_DISKS not in (news.choices or {})
-    is_default = ENCRYPTED_DISKS in (news.safe_defaults or ())
-    if not (is_unset and is_default and news.node_profiles and is_known(news.node_profiles)):
+def with_default_protections[P: ValidatedProps](news: P) -> P:
+    """Add the protections that the cluster's nodes have by default to the profiles."""
+    defaults = set(news.safe_defaults or ()) - set(news.choices or ())
+    if not (defaults and news.node_profiles and is_known(news.node_profiles)):
         return news
-    encryption = Patch(text=go_yaml.dump_all(encryption_documents()))
 
-    def encrypted(profile: NodeProfile) -> NodeProfile:
+    def protected(profile: NodeProfile) -> NodeProfile:
+        volumes = volumes_without_keys(patch.text for patch in profile.patches)
+        added = protection_documents(
+            volumes if ENCRYPTED_DISKS in defaults else (),
+            isolates=ISOLATED_WORKLOADS in defaults,
+            trims=TRIMMED_FILESYSTEMS in defaults,
+        )
         # A profile without any patch only records its pool.
-        if not profile.patches or has_disk_keys(patch.text for patch in profile.patches):
+        if not (profile.patches and added):
             return profile
-        return replace(profile, patches=[encryption, *profile.patches])
+        return replace(profile, patches=[Patch(text=go_yaml.dump_all(added)), *profile.patches])
 
-    return replace(news, node_profiles=packed_profiles(list(map(encrypted, _profiles(news)))))
+    return replace(news, node_profiles=packed_profiles(list(map(protected, _profiles(news)))))
 
 
 def need_refusals(olds: ValidatedProps | None, news: ValidatedProps) -> list[str]:

@@ -71,9 +71,11 @@ def with_encryption_of(live: str, wanted: str) -> str:
     The encryption of an existing node cannot be turned on or off: Talos encrypts only empty
     partitions, and does not boot if its config disagrees with the disk.
     """
-    if "systemDiskEncryption" in live + wanted or "luks2" not in live + wanted:
+    if "luks2" not in live + wanted:
         return wanted
     changed = encrypted_volumes(live) ^ encrypted_volumes(wanted)
+    if changed:
+        changed -= _in_old_form(documents_by_name(live)) | _in_old_form(documents_by_name(wanted))
     if not changed:
         return wanted
     documents = load_documents(wanted)
@@ -191,7 +193,6 @@ def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
     considered only if the `other` config defines it too, so that adding or removing a volume does
     not look like a change of its encryption.
     """
-    main = value_at(config.get(""), "machine.systemDiskEncryption") or {}
     documents = {
         name.partition("/")[2]
         for name, document in config.items()
@@ -199,7 +200,12 @@ def _encrypted(config: Mapping[str, Any], other: Mapping[str, Any]) -> set[str]:
         or (name.startswith((_SYSTEM, *ADDED_VOLUME_KINDS)) and name in other)
         if "encryption" in document
     }
-    return {name.upper() for name in main} | documents
+    return _in_old_form(config) | documents
+
+
+def _in_old_form(config: Mapping[str, Any]) -> set[str]:
+    """Return the volumes that the main document encrypts, instead of a `VolumeConfig`."""
+    return {name.upper() for name in value_at(config.get(""), "machine.systemDiskEncryption") or ()}
 
 
 def _changes(

@@ -142,7 +142,8 @@ def _manifest_problems(source: str) -> Iterator[Problem]:
 
 def storage_class_problems(settings: Settings) -> Iterator[Problem]:
     csi = settings.addons.csi
-    if csi and csi.default_storage_class == ENCRYPTED_VOLUMES and not csi.encrypted_storage_class:
+    is_default = csi and csi.default_storage_class == ENCRYPTED_VOLUMES
+    if csi and is_default and csi.encrypted_storage_class is False:
         key = "addons.csi.defaultStorageClass"
         switch = "addons.csi.encryptedStorageClass"
         reason = "is not a storage class of the CSI add-on"

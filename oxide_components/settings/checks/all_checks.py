@@ -8,7 +8,7 @@ from oxide_components.errors import WARNING, Problem
 from oxide_components.settings import pool_layout
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.etcd_snapshots import snapshot_source
-from oxide_components.settings.safe_defaults import with_encryption
+from oxide_components.settings.safe_defaults import with_node_defaults
 from oxide_components.settings.schema.invalid_values import check, known
 from oxide_components.settings.schema.settings import BackupSettings, Settings, TalosSettings
 from oxide_components.settings.schema.wait_conditions import condition_problems
@@ -28,7 +28,7 @@ from .catalogue_checks import catalogue_problems
 from .cilium_encryption import cilium_encryption_problems
 from .fallback_types import fallback_problems
 from .hetzner_labels import hetzner_label_problems
-from .profile_checks import node_problems
+from .profile_checks import node_problems, trim_problems
 
 
 def problems(
@@ -72,6 +72,7 @@ def problems(
         talos.patch_problems,
         talos.encryption_problems,
         node_problems,
+        trim_problems,
         addons.scheduling_problems,
         pool_layout.long_name_problems,
         pool_layout.size_problems,
@@ -97,16 +98,20 @@ def problems(
 
 
 def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list[Problem]:
-    """Return the further warnings for settings that leave the encryption to a cluster's record."""
-    if None not in (settings.cilium.encryption, settings.talos.disk_encryption):
-        return []
+    """Return the further warnings for settings that leave a protection to a cluster's record."""
+    checks = (
+        helm_values.cilium_agent_problems,
+        cilium_encryption_problems,
+        node_problems,
+        talos.extension_problems,
+        talos.image_version_problems,
+    )
 
     def warnings(checked: Settings) -> list[Problem]:
-        checks = helm_values.cilium_agent_problems, cilium_encryption_problems, node_problems
         found = (problem for function in checks for problem in check(function)(checked))
         return [problem for problem in found if problem.level == WARNING]
 
-    further = warnings(with_encryption(settings, safe_defaults))
+    further = warnings(with_node_defaults(settings, safe_defaults))
     # Most clusters have no warning, and so need no second pass.
     reported = warnings(settings) if further else []
     return [problem for problem in further if problem not in reported]

@@ -12,11 +12,9 @@ from ipaddress import IPv4Network
 from math import inf
 from string import digits
 
-from oxide_components.common.facts.document_kinds import NEWER_TALOS
 from oxide_components.common.facts.hetzner_limits import MIN_CONTROL_PLANE, MIN_WORKER, alternatives
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
 from oxide_components.errors import ATTENTION, WARNING, Correction, Level, Problem, listed
-from oxide_components.redaction import show
 from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.needs import order_needs, type_need
 from oxide_components.settings.policy import need
@@ -24,7 +22,7 @@ from oxide_components.settings.pool_layout import Group, groups
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
 from oxide_components.settings.schema.settings import Settings
 
-from .talos import needs_newer_talos
+from .talos import image_version_problems
 
 _ELSEWHERE = "choose an unused CIDR in the network"
 _NAMED = 6
@@ -298,10 +296,8 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     image_id = settings.talos.image_id
     # Only new servers need the image.
     wanted = {group.pool.architecture for group in _new_groups(settings, catalogue)}
-    if settings.talos.image and wanted and needs_newer_talos(settings):
-        reason = f"must have Talos {NEWER_TALOS} or newer, or new servers cannot read their config"
-        fix = "check the image's Talos version, or remove the setting to let Oxide create an image"
-        yield Problem("talos.image", show(settings.talos.image), reason, fix, level=WARNING)
+    if wanted:
+        yield from image_version_problems(settings)
     if image_id is None or not wanted:
         return
     if image is None:

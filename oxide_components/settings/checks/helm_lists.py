@@ -17,6 +17,7 @@ from oxide_components.settings.chart_lists import (
     storage_classes,
 )
 from oxide_components.settings.policy import only_warns
+from oxide_components.settings.safe_defaults import with_class_defaults
 from oxide_components.settings.schema.charts import (
     ENCRYPTED_VOLUMES,
     NO_STORAGE_CLASS,
@@ -44,7 +45,7 @@ def _unencrypted_classes(
 ) -> Iterator[Problem]:
     """Reject a class whose volumes the settings promise to encrypt, and which does not."""
     for index, entry in enumerate(classes):
-        if is_encrypted(entry) or not driver.encrypted_storage_class:
+        if is_encrypted(entry) or driver.encrypted_storage_class is False:
             continue
         fix = f"add {json.dumps(ENCRYPTION_PARAMETERS)} to its extraParameters"
         if entry.get("name") == ENCRYPTED_VOLUMES:
@@ -64,7 +65,7 @@ def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> 
     names = [entry.get("name") for entry in classes]
     # An empty list says that the classes come from elsewhere.
     lacks_default = classes and not any(entry.get("defaultStorageClass") for entry in classes)
-    for own in storage_classes(driver):
+    for own in storage_classes(with_class_defaults(driver, ())):
         lacks_encryption = is_encrypted(own) and not any(map(is_encrypted, classes))
         is_needed = lacks_encryption or (lacks_default and own["defaultStorageClass"])
         if is_needed and own["name"] not in names:

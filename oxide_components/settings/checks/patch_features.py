@@ -66,7 +66,7 @@ _FEATURES: Final = (
     ),
 )
 
-_DISCARDS: Final = "encryption.allowDiscards"
+DISCARDS: Final = "encryption.allowDiscards"
 _ENABLED: Final = ("true", "external")
 _MANIFESTS: Final = (
     "cluster.extraManifests",
@@ -93,10 +93,6 @@ def feature_warnings(
             yield from _disabled(feature, main)
         elif feature.without_workload and not re.search(feature.workload, manifests):
             yield from _enabled(feature, main)
-    own_kinds = [document.kind for document in config if not document.patch.setting]
-    yield from _disk_warnings(
-        main, by_object(config), has_own_encryption="VolumeConfig" in own_kinds
-    )
 
 
 def _manifests(document: Document) -> str:
@@ -122,12 +118,16 @@ def _disabled(feature: _Feature, main: Sequence[Document]) -> Iterator[Problem]:
         yield document.problem(path, shown, feature.without_value, fix, level=WARNING)
 
 
-def _disk_warnings(
-    main: Sequence[Document],
-    objects: dict[tuple[str, str], list[Document]],
-    *,
-    has_own_encryption: bool,
-) -> Iterator[Problem]:
+def allows_discards(config: Sequence[Document]) -> bool:
+    ephemeral = by_object(config).get(("VolumeConfig", "EPHEMERAL"), [])
+    return bool(last_value(ephemeral, DISCARDS)[1])
+
+
+@only_warns
+def disk_warnings(config: Sequence[Document]) -> Iterator[Problem]:
+    own_kinds = [document.kind for document in config if not document.patch.setting]
+    main = [document for document in config if document.kind is None]
+    objects = by_object(config)
     encrypted: dict[str, tuple[Document, str]] = {}
     for name in SYSTEM_VOLUMES:
         forms = {
@@ -139,22 +139,17 @@ def _disk_warnings(
             if document and value:
                 encrypted[name] = document, path
     # With talos.diskEncryption, `patch_protections` names the patch that removes the encryption.
-    if len(encrypted) == 1 and not has_own_encryption:
+    if len(encrypted) == 1 and "VolumeConfig" not in own_kinds:
         ((name, (document, path)),) = encrypted.items()
         (other,) = set(SYSTEM_VOLUMES) - {name}
         reason = f"is encrypted, but {other} is not, and both partitions hold secrets"
         fix = f"encrypt {other} too, or remove it and set talos.diskEncryption to true"
         yield document.problem(path, name, reason, fix, level=WARNING)
     trim = objects.get(("FilesystemTrimConfig", ""), [])
-    _, discards = last_value(objects.get(("VolumeConfig", "EPHEMERAL"), []), _DISCARDS)
-    if (
-        trim
-        and all(trim_config.patch.setting for trim_config in trim)
-        and "EPHEMERAL" in encrypted
-        and not discards
-    ):
-        reason = f"does not trim EPHEMERAL, which is encrypted without {_DISCARDS}"
-        fix = f"set talos.filesystemTrim to true, or set {_DISCARDS} in your own VolumeConfig"
+    is_patched = trim and trim[-1].patch.setting
+    if is_patched and "EPHEMERAL" in encrypted and not allows_discards(config):
+        reason = f"does not trim EPHEMERAL, which is encrypted without {DISCARDS}"
+        fix = f"set talos.filesystemTrim to true, or set {DISCARDS} in your own VolumeConfig"
         yield trim[-1].problem("kind", "FilesystemTrimConfig", reason, fix, level=WARNING)
 
 

@@ -12,6 +12,7 @@ from oxide_components.common.facts.naming import (
     ETCD_BACKUP_ROLE,
 )
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, parse_talos
+from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.policy import unless_recorded
@@ -20,11 +21,18 @@ from oxide_components.settings.schema.invalid_values import InvalidSettingError,
 from .cilium_conflicts import Agent
 from .combined_patches import documents_of, startup_problems
 from .copied_patches import cluster_dns_warnings, image_warnings, placeholder_warnings
+from .disk_encryption import protection_documents, volumes_without_keys
 from .duplicate_manifests import duplicate_problems
 from .helm_values import own_cilium_values
 from .node_profiles import NodeProfile, Patch, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
-from .patch_features import feature_warnings, kubespan_warnings
+from .patch_features import (
+    DISCARDS,
+    allows_discards,
+    disk_warnings,
+    feature_warnings,
+    kubespan_warnings,
+)
 from .patch_protections import protection_warnings
 from .risky_patches import MATCHES_PVC, patch_warnings
 
@@ -41,14 +49,6 @@ first prevents that.
 """
 
 _OF_SETTINGS: Final[dict[str, Callable[[Settings], object]]] = {
-    "{kind: VolumeConfig, name: STATE, encryption: {provider: luks2}}\n---\n"
-    "{kind: VolumeConfig, name: EPHEMERAL, encryption: {provider: luks2}}": (
-        lambda settings: settings.talos.disk_encryption
-    ),
-    "{kind: SecurityProfileConfig, workloadIsolation: true}": (
-        lambda settings: settings.talos.workload_isolation
-    ),
-    "{kind: FilesystemTrimConfig}": lambda settings: settings.talos.filesystem_trim,
     "machine: {kubelet: {extraArgs: {rotate-server-certificates: true}}}": (
         lambda settings: (
             settings.talos.signed_kubelet_certificates or settings.addons.given("metrics_server")
@@ -73,11 +73,14 @@ def profile_problems(
     talos_version: str,
     own: Sequence[Patch] = (),
     control_plane: Sequence[Patch] = (),
+    *,
+    knows_encryption: bool = True,
 ) -> Iterator[Problem]:
     """
     Yield the problems of the combined patches and firewall rules of one pool, or of the control
     planes. `talos_version` is empty if it is not set. `own` stands in for Oxide's own patch if the
     profile lacks it. `control_plane` has the control planes' patches, if they are known.
+    `knows_encryption` is false while it is open whether Oxide encrypts the system disk.
     """
     config = documents_of(profile.patches, is_worker=profile.is_worker)
     version = parse_talos(talos_version)
@@ -87,6 +90,8 @@ def profile_problems(
     yield from patch_warnings(whole, version, is_worker=profile.is_worker, has_csi=profile.has_csi)
     yield from protection_warnings(whole, is_worker=profile.is_worker)
     yield from feature_warnings(whole, [*documents_of(control_plane), *config])
+    if knows_encryption:
+        yield from disk_warnings(whole)
     yield from placeholder_warnings(config)
     yield from cluster_dns_warnings(whole)
     yield from ingress_firewall_problems(profile, whole)
@@ -119,14 +124,19 @@ def node_problems(settings: Settings) -> Iterator[Problem]:
     ]
     texts.append(known(lambda: _services_patch(settings), ""))
     texts.append(known(lambda: _hosts_patch(settings), ""))
-    own = [Patch(text=text) for text in texts]
+    knows_encryption = settings.talos.given("disk_encryption") is not None
     profiles = node_profiles(settings)
     if known(lambda: settings.backup.given("schedule"), None):
         patches = list(profiles[0].patches)
         patches.insert(len(settings.talos.patches.all), Patch(text=_BACKUP_ACCESS))
         profiles[0] = replace(profiles[0], patches=patches)
     for profile in profiles:
-        for problem in profile_problems(profile, settings.talos_version, own, profiles[0].patches):
+        protections = known(partial(_protections_patch, settings, profile), "")
+        own = [Patch(text=text) for text in (protections, *texts)]
+        version = settings.talos_version
+        for problem in profile_problems(
+            profile, version, own, profiles[0].patches, knows_encryption=knows_encryption
+        ):
             # The selector can be older than the CSI driver, which the recorded patches do not show.
             formats_pvc = (problem.reason, problem.level) == (MATCHES_PVC, ONLY_NEW)
             yield unless_recorded(problem) if formats_pvc else problem
@@ -141,6 +151,38 @@ def node_problems(settings: Settings) -> Iterator[Problem]:
         yield from image_warnings(
             documents_of(profile.patches, is_worker=profile.is_worker), version
         )
+
+
+def trim_problems(settings: Settings) -> Iterator[Problem]:
+    """Reject a trim that a patch's keys undo. The default trim yields to them."""
+    if not settings.talos.filesystem_trim:
+        return
+    key = "talos.filesystemTrim"
+    for profile in node_profiles(settings):
+        patches = [patch for patch in profile.patches if _has_ephemeral_keys(patch)]
+        if patches and not allows_discards(documents_of(profile.patches)):
+            reason = f"does not trim EPHEMERAL, which {patches[-1].setting} encrypts with its keys"
+            fix = f"use a VolumeConfig with {DISCARDS} for that partition, or disable {key}"
+            yield unless_recorded(Problem(key, "true", reason, fix, correction=(key, "false")))
+
+
+def _has_ephemeral_keys(patch: Patch) -> bool:
+    return "EPHEMERAL" not in volumes_without_keys([patch.text])
+
+
+def _protections_patch(settings: Settings, profile: NodeProfile) -> str:
+    """
+    Assume the defaults that cause the fewest warnings. `default_warnings` adds the others once the
+    cluster's record is known.
+    """
+    talos = settings.talos
+    volumes = volumes_without_keys(patch.text for patch in profile.patches)
+    documents = protection_documents(
+        volumes if talos.disk_encryption else (),
+        isolates=bool(talos.workload_isolation),
+        trims=talos.filesystem_trim is not False,
+    )
+    return go_yaml.dump_all(documents)
 
 
 def _routes_with_bpf(settings: Settings) -> bool:

@@ -156,7 +156,37 @@ def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
                 fix = "choose CIDRs that do not overlap"
                 reason = f"overlaps {first} {first_cidr}"
                 running_fix = _LAST_ROUTING if first == "network.cidr" else ""
-                yield Problem(second, str(second_cidr), reason, fix, running_fix=running_fix)
+                free = _free_pod_cidr(plan) if "podCidr" in (first, second) else None
+                correction = ("podCidr", str(free)) if free else None
+                yield Problem(
+                    second,
+                    str(second_cidr),
+                    reason,
+                    fix,
+                    correction=correction,
+                    running_fix=running_fix,
+                )
+
+
+def _free_pod_cidr(plan: AddressPlan) -> IPv4Network | None:
+    """Return a CIDR of the same size that overlaps no other, and that the routing mode allows."""
+    if plan.native_routing:
+        areas = [plan.network]
+        taken = [*plan.subnets.values(), plan.services]
+    else:
+        areas = list(_CLUSTER_RANGES)
+        taken = [plan.network, plan.services, IPv4Network(PUBLIC_GATEWAY)]
+    for cidr in taken:
+        areas = [part for area in areas for part in _without(area, cidr)]
+    size = plan.pods.prefixlen
+    area = next((area for area in areas if area.prefixlen <= size), None)
+    return area and next(area.subnets(new_prefix=size))
+
+
+def _without(area: IPv4Network, cidr: IPv4Network) -> list[IPv4Network]:
+    if cidr.subnet_of(area):
+        return sorted(area.address_exclude(cidr))
+    return [] if area.subnet_of(cidr) else [area]
 
 
 def _unrouted_pods(plan: AddressPlan) -> Problem:

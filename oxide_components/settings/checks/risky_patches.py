@@ -5,7 +5,11 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS, ADMISSION
+from oxide_components.common.facts.document_kinds import (
+    ADDED_VOLUME_KINDS,
+    ADMISSION,
+    ISOLATION_TALOS,
+)
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
 from oxide_components.settings.policy import only_warns
@@ -33,9 +37,6 @@ _SYSTEM_DISK: Final = re.compile(r"""system_disk|==\s*['"]/dev/sda['"]""")
 _NAMED_DISK: Final = re.compile(rf"{HETZNER_VOLUME}[0-9]|partition_label|disk\.(serial|wwid)\s*==")
 
 MATCHES_PVC: Final = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
-
-_ISOLATION_FIXED: Final = Version(1, 14, 2)
-"""The first release after the fix of siderolabs/talos#14374. The source of 1.14.1 lacks the fix."""
 
 
 def patch_warnings(
@@ -97,7 +98,7 @@ def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
 
 @only_warns
 def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> Iterator[Problem]:
-    fixed = _ISOLATION_FIXED
+    fixed = ISOLATION_TALOS
     is_affected = talos and talos.series == fixed.series and talos.numbers < fixed.numbers
     if is_affected and last_value(profile, "workloadIsolation")[1] is True:
         reason = (

@@ -7,8 +7,9 @@ from typing import Any, Final
 
 from oxide_components.common.facts import hetzner_limits
 from oxide_components.common.facts.addressing import KUBELET_MAX_PODS
+from oxide_components.common.facts.document_kinds import NEWER_TALOS
 from oxide_components.common.facts.firewall_rules import is_private
-from oxide_components.common.facts.image_factory import schematic_id, schematic_of
+from oxide_components.common.facts.image_factory import ISCSI_TOOLS, schematic_id, schematic_of
 from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.common.formats.newer_documents import newer_parts
@@ -32,9 +33,9 @@ uncompressed, then compressed. `_CONTROL_PLANE` has the estimates for a control 
 def extension_problems(settings: Settings) -> Iterator[Problem]:
     talos = settings.talos
     extensions = list(settings.talos.extensions)
-    if talos.workload_isolation and "siderolabs/iscsi-tools" in extensions:
+    if talos.workload_isolation and ISCSI_TOOLS in extensions:
         key = "talos.workloadIsolation"
-        reason = "hides the host's iscsid (siderolabs/iscsi-tools) from pods"
+        reason = f"hides the host's iscsid ({ISCSI_TOOLS}) from pods"
         fix = "disable workload isolation if your storage driver needs iscsid, as Longhorn does"
         yield Problem(key, "true", reason, fix, correction=(key, "false"), level=WARNING)
     if extensions and talos.image:
@@ -126,13 +127,20 @@ def encryption_problems(settings: Settings) -> Iterator[Problem]:
     key = "talos.diskEncryption"
     for path, texts in _patches(settings).items():
         for index, text in enumerate(texts):
-            if has_disk_keys([text]):
+            if has_disk_keys(text):
                 reason = f"conflicts with {path}[{index}], which also encrypts the system disk"
                 fix = f"remove the encryption from that patch, or disable {key}"
                 yield Problem(key, "true", reason, fix, correction=(key, "false"))
 
 
-def needs_newer_talos(settings: Settings) -> bool:
+def image_version_problems(settings: Settings) -> Iterator[Problem]:
+    if settings.talos.image and _needs_newer_talos(settings):
+        reason = f"must have Talos {NEWER_TALOS} or newer, or new servers cannot read their config"
+        fix = "check the image's Talos version, or remove the setting to let Oxide create an image"
+        yield Problem("talos.image", show(settings.talos.image), reason, fix, level=WARNING)
+
+
+def _needs_newer_talos(settings: Settings) -> bool:
     """Return whether the settings or patches add machine config documents that need Talos 1.14."""
     has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
     texts = (text for texts in _patches(settings).values() for text in translated_patches(texts))

@@ -126,13 +126,17 @@ class CsiAddon(Chart):
     official = _HCLOUD_CHARTS
     version: ChartVersion = versions.HCLOUD_CSI_CHART_VERSION
     chart: Path = "hcloud-csi"
-    encrypted_storage_class: bool = False
+    encrypted_storage_class: bool | None = None
     """
     Adds the StorageClass `hcloud-volumes-encrypted`, whose volumes the nodes encrypt with LUKS.
     A destroy that keeps volumes stops until you have saved the passphrase (docs/destroy.md).
+    Default: true for a new cluster, unless `values` replaces the `storageClasses`.
     """
-    default_storage_class: StorageClass = VOLUMES
-    """Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`."""
+    default_storage_class: StorageClass | None = None
+    """
+    Default StorageClass for PVCs: `hcloud-volumes`, `hcloud-volumes-encrypted` or `none`. Default:
+    the encrypted class for a new cluster, unless a restore or migration brings a default class.
+    """
     reclaim_policy: Literal["Retain", "Delete"] | None = None
     """
     Whether the storage classes keep a volume when its PVC is deleted (`Retain`), or delete it with

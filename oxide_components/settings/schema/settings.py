@@ -211,19 +211,21 @@ class TalosSettings(SettingsGroup):
     disk_encryption: bool | None = None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID (docs/talos.md). Default: true, except for nodes whose patches have their own keys, and an
-    unencrypted cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
+    UUID (docs/talos.md). Default: true, except for a partition that a patch gives its own keys,
+    and an unencrypted cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
     """
-    workload_isolation: bool = False
+    workload_isolation: bool | None = None
     """
     Runs the kubelet and all pods in PID and mount namespaces that are separate from those of Talos'
     own services. Requires Talos 1.14; before 1.14.2, nodes are NotReady for minutes after each
-    boot. A change drains the nodes.
+    boot. Default: true for a new cluster, with some exceptions (docs/talos.md). A change drains the
+    nodes.
     """
-    filesystem_trim: bool = False
+    filesystem_trim: bool | None = None
     """
-    Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. A change
-    may drain the nodes.
+    Discards the unused blocks of each node's filesystems once a week. Needs Talos 1.14. Default:
+    true for a new cluster with that version, unless `talos.image` is set. A change may drain the
+    nodes.
     """
     signed_kubelet_certificates: bool = False
     """

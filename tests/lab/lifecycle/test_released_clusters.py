@@ -5,6 +5,7 @@ Clusters that releases created, with a resource of every type, keep working with
 import json
 import os
 import re
+import shlex
 import signal
 import time
 from collections.abc import Callable
@@ -13,8 +14,10 @@ from pathlib import Path
 import pytest
 
 from lab.instance import Lab
+from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
+from oxide_components.common.facts.naming import ENCRYPTION_SECRET
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from tests.lab.helpers.addons import deploy_web, enable_addons, objects
+from tests.lab.helpers.addons import database, deploy_web, enable_addons, objects
 from tests.lab.helpers.documented_restore import SNAPSHOT, take_snapshot
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
@@ -32,6 +35,29 @@ from tests.support.released import LAST, VERSIONS
 from tests.support.soak import SOAK, only_in_soak
 
 BEFORE_SAFE_DEFAULTS = "0.14.0"
+BEFORE_ENCRYPTED_DEFAULT = "0.15.0"
+IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
+ADDRESS = "127.200.0.1/32"
+OWN_PROVIDER = """
+import pulumi_kubernetes
+
+options = pulumi.ResourceOptions(depends_on=[cluster])
+pulumi_kubernetes.Provider("own", kubeconfig=cluster.kubeconfig, opts=options)
+"""
+
+
+def _repair_lockout(stack: Stack) -> None:
+    """Run the manual's repair in a program whose own provider depends on the whole cluster."""
+    program = stack.project / "__main__.py"
+    program.write_text(program.read_text() + OWN_PROVIDER)
+    file = stack.project / "cluster.json"
+    arguments = json.loads(file.read_text())
+    file.write_text(json.dumps({**arguments, "admin_cidrs": [*arguments["admin_cidrs"], ADDRESS]}))
+
+    stack.ok(*shlex.split(OPEN_FIREWALL)[1:], "--yes")
+
+    rules = [rule for firewall in stack.cloud.firewalls.get_all() for rule in firewall.rules]
+    assert any(ADDRESS in rule.source_ips for rule in rules)
 
 
 @pytest.mark.parametrize("version", VERSIONS if SOAK else [VERSIONS[0], LAST])
@@ -42,6 +68,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     use_checkout(stack.project)
     assert stack.reported_releases() == []
     with untouched_nodes(stack, version, is_encrypted=True):
+        _repair_lockout(stack)
         planned = stack.planned()
         stack.up()
 
@@ -54,46 +81,80 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     assert stack.cloud_objects() == {}
 
 
-def _policies(stack: Stack) -> set[str]:
-    return {entry["reclaimPolicy"] for entry in objects(stack, "storageclasses")}
+def _classes(stack: Stack) -> dict[str, tuple[str, bool]]:
+    """The policy of each storage class, and whether it is the default one."""
+    return {
+        entry["metadata"]["name"]: (
+            entry["reclaimPolicy"],
+            entry["metadata"]["annotations"][IS_DEFAULT] == "true",
+        )
+        for entry in objects(stack, "storageclasses")
+    }
 
 
+def _passphrase(stack: Stack) -> str:
+    return stack.kubectl(
+        "-n", "kube-system", "get", "secret", ENCRYPTION_SECRET, "-o=jsonpath={.data}"
+    )
+
+
+@pytest.mark.parametrize(
+    ("version", "is_encrypted"),
+    [
+        (BEFORE_SAFE_DEFAULTS, True),
+        pytest.param(BEFORE_SAFE_DEFAULTS, False, marks=only_in_soak),
+        pytest.param(BEFORE_ENCRYPTED_DEFAULT, True, marks=only_in_soak),
+        pytest.param(BEFORE_ENCRYPTED_DEFAULT, False, marks=only_in_soak),
+    ],
+)
 def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new_stack(
-    new_stack: Callable[..., Stack],
+    new_stack: Callable[..., Stack], version: str, is_encrypted: bool
 ) -> None:
-    old = new_stack("plain", controlPlanes=1, workers=1)
-    use_release(old.project, BEFORE_SAFE_DEFAULTS)
+    suffix = f"{version.split('.')[1]}-{int(is_encrypted)}"
+    old = new_stack(f"plain-{suffix}", controlPlanes=1, workers=1)
+    use_release(old.project, version)
     enable_addons(old, "cloudController", "csi")
+    if not is_encrypted:
+        old.unset("addons.csi.encryptedStorageClass")
     old.up()
-    deploy_web(old, balancer=False)
+    old.apply(*database("data"))
+    if is_encrypted:
+        deploy_web(old, balancer=False)
+    eventually("the volumes", lambda: len(objects(old, "pv")) == 1 + is_encrypted)
+    classes = _classes(old)
 
     use_checkout(old.project)
     with untouched_nodes(old):
         assert [kind for _, kind in old.planned() if kind.startswith("kubernetes:")] == []
         assert "warning" not in old.up().text
-    assert _policies(old) == {"Delete"}
-    assert "wireguard" not in old.helm("-n", "kube-system", "get", "values", "cilium")
+    assert _classes(old) == classes
+    assert (ENCRYPTION_SECRET in old.kubectl("-n", "kube-system", "get", "secrets")) == is_encrypted
+    values = old.helm("-n", "kube-system", "get", "values", "cilium")
+    assert ("wireguard" in values) == (version != BEFORE_SAFE_DEFAULTS)
     old.ok("preview", "--refresh", "--expect-no-changes")
 
+    passphrase = _passphrase(old) if is_encrypted else None
     take_snapshot(old)
-    new = new_stack("restored", controlPlanes=1, workers=1, deleteVolumes=True)
+    new = new_stack(f"restored-{suffix}", controlPlanes=1, workers=1, deleteVolumes=True)
     enable_addons(new, "cloudController", "csi")
+    new.unset("addons.csi.encryptedStorageClass")
     (new.project / "secrets.yaml").write_text(old.oxide("secrets").stdout)
     snapshot = str(old.project / SNAPSHOT)
     new.set_all({"backup.secretsFile": "./secrets.yaml", "backup.restoreFrom": snapshot})
-    for server in old.cloud.servers.get_all(label_selector="cluster=plain"):
+    for server in old.cloud.servers.get_all(label_selector=f"cluster=plain-{suffix}"):
         server.power_off().wait_until_finished()
     new.up()
     new.unset("backup")
     new.ok("up", "--refresh", "--yes")
-    assert _policies(new) == {"Delete"}
+    assert _classes(new) == {"hcloud-volumes-encrypted": ("Retain", False)} | classes
+    assert passphrase in (None, _passphrase(new))
 
     new.set("addons.csi.reclaimPolicy", "Retain")
     refusal = new.run("preview")
     for command in set(re.findall(r"`kubectl (delete storageclass/\S+)`", refusal.text)):
         new.kubectl(*command.split())
     new.up()
-    assert _policies(new) == {"Retain"}
+    assert {policy for policy, _ in _classes(new).values()} == {"Retain"}
 
     new.destroy()
     old.set("deleteVolumes", True)

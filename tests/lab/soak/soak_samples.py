@@ -7,13 +7,13 @@ import pytest
 from hcloud import Client
 
 from oxide_components.commands.manual import look_up
-from oxide_components.commands.new.first_settings import first_settings
 from tests.lab.helpers.examples import CHARTS
 from tests.lab.helpers.hetzner_project import purge_project
 from tests.lab.helpers.node_lab import eventually
 from tests.support.recipes import code
+from tests.support.template import TEMPLATE_POD_CIDR
 
-POD_CIDR = ip_network(first_settings({})["podCidr"])
+POD_CIDR = ip_network(TEMPLATE_POD_CIDR)
 
 FOR_THE_LAB = f"""\
 import pulumi

@@ -11,7 +11,6 @@ from cryptography import x509
 
 from lab import paths
 from lab.instance import Lab
-from oxide_components.commands.new.first_settings import SECURE_SETTINGS
 from tests.lab.helpers.addons import ADDON_SETTINGS, objects
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.real_nodes import (
@@ -56,8 +55,8 @@ http.server.HTTPServer(("", int(sys.argv[1])), Registry).serve_forever()
 @pytest.fixture(scope="module")
 def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker. The nodes use this machine's kernel for WireGuard."""
-    settings = dict(SECURE_SETTINGS)
-    settings["talos.signedKubeletCertificates"] = "true"
+    # Real nodes have a Talos from before the default of the isolation.
+    settings = {"talos.workloadIsolation": "true", "talos.signedKubeletCertificates": "true"}
     template = yaml.safe_load((paths.ROOT / "template" / "Pulumi.yaml").read_text())
     for addon in (key for key in template["config"] if key.startswith("addons.")):
         settings[f"{addon}.chart"] = ADDON_SETTINGS[addon.removeprefix("addons.")]["chart"]

@@ -66,7 +66,14 @@ ROWS = [
         "use version, values, chart, repository",
     ),
     Bad(
-        {"addons": {"csi": {"defaultStorageClass": "hcloud-volumes-encrypted"}}},
+        {
+            "addons": {
+                "csi": {
+                    "defaultStorageClass": "hcloud-volumes-encrypted",
+                    "encryptedStorageClass": False,
+                }
+            }
+        },
         "addons.csi.defaultStorageClass",
         "hcloud-volumes-encrypted",
         "not a storage class",

@@ -22,10 +22,8 @@ from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.new import dependency, questions
 from oxide_components.commands.new.first_settings import first_settings
-from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import ROOT
 from tests.support.released import LAST, WHEELS
-from tests.support.stack_values import raw
 
 OLD_WHEEL = "oxide_components-9.0.0+1-py3-none-any.whl"
 COMMIT = "c0ffee" * 6 + "c0ff"
@@ -49,6 +47,9 @@ match words:
         sys.exit("error: unknown flag: --typo" if "--typo" in flags else 0)
     case ["new", template, *_]:
         import shutil
+        # As Pulumi does from 3.282 on.
+        if os.environ.get("PULUMI_OPTION_TRUST_TEMPLATE_PLUGINS") != "true":
+            sys.exit("error: refusing to run template-supplied local plugins")
         project = shutil.copytree(template, words[words.index("--dir") + 1], dirs_exist_ok=True)
         text = open(f"{project}/Pulumi.yaml").read()
         text = text.replace("${PROJECT}", words[words.index("--name") + 1])
@@ -452,14 +453,10 @@ def test_a_project_without_oxide_is_left_alone(
     ("options", "left_out"),
     [
         ([], []),
-        (["-ctalosVersion=v1.13.9"], ["talos.workloadIsolation", "talos.filesystemTrim"]),
-        (["-caddons.csi.encryptedStorageClass=false"], ["addons.csi.defaultStorageClass"]),
+        (["-ctalosVersion=v1.13.9"], []),
         (["-c=talos.diskEncryption=false"], []),
-        (["-c", "serviceCidr=10.0.128.0/21"], ["podCidr"]),
-        (
-            ["--config-path", "--config=prod:addons.csi=false"],
-            ["addons.csi.encryptedStorageClass", "addons.csi.defaultStorageClass"],
-        ),
+        (["--config-path", "--config=prod:addons.csi=false"], []),
+        (['-ccilium={"hubble": "ui"}'], ["cilium.version"]),
     ],
 )
 def test_the_users_settings_take_precedence(
@@ -471,11 +468,16 @@ def test_the_users_settings_take_precedence(
     assert (user.config.get("talos.diskEncryption") == "false") == ("Encryption" in str(options))
 
 
-def test_the_initial_settings_have_room_for_100_nodes() -> None:
-    config = ClusterConfig.parse(raw(first_settings({"workers": "97"})))
+@pytest.mark.parametrize("setting", ["serviceCidr=10.0.128.0/21", "network.cidr=10.0.0.0/16"])
+def test_an_overlap_with_the_projects_pod_cidr_prints_the_stacks_own(user, setting, capsys):
+    options = ["--yes", "-c", setting, "-c", "network.controlPlaneSubnet=10.0.0.0/24"]
+    if setting.startswith("network"):
+        options += ["-c", "serviceCidr=10.96.0.0/16"]
+    assert user.new(*options) == 1
+    (flag,) = re.findall(r"`-c (podCidr=\S+/17)`", capsys.readouterr().err)
 
-    assert config.control_planes + config.workers == 100
-    assert config.warnings == ()
+    assert user.new(*options, "-c", flag) == 0
+    assert f"podCidr={user.config['podCidr']}" == flag
 
 
 @pytest.mark.slow

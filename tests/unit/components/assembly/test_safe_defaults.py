@@ -6,14 +6,17 @@ with the identity's result.
 """
 
 import json
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, replace
 from typing import Any
 from unittest.mock import patch
 
 import pulumi
 import pytest
+import yaml
 
 from oxide_components import Cluster
+from oxide_components.components.machine_config.documents import own_patch
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
 from oxide_components.plugin import update_warnings
@@ -22,16 +25,32 @@ from oxide_components.provider.identity.cluster_identity import (
     ClusterIdentityLifeCycle,
 )
 from oxide_components.provider.identity.props import IdentityProps
-from oxide_components.provider.machine_config.config_validation import need_refusals
+from oxide_components.provider.machine_config.config_validation import (
+    config_refusals,
+    need_refusals,
+)
+from oxide_components.provider.machine_config.volume_changes import with_encryption_of
+from oxide_components.settings.chart_lists import ENCRYPTION_PARAMETERS
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
 from oxide_components.settings.parsing.stack_file import StackFile
-from tests.support import recording
+from oxide_components.settings.safe_defaults import unsuitable_defaults
+from tests.support import ROOT, recording
 from tests.support.stack_values import raw
 
 SMALL = {"controlPlanes": 1, "workers": 1, "adminCidrs": ["203.0.113.0/28"]}
 ENCRYPTED = {"cilium.encryption": "wireguard", "talos.diskEncryption": True}
 KMS = {"provider": "luks2", "keys": [{"slot": 1, "kms": {"endpoint": "https://kms.example.com"}}]}
+
+ISOLATION = "SecurityProfileConfig"
+TRIM = "FilesystemTrimConfig"
+CSI = {"addons.csi": True}
+HARDENED = {
+    "addons.csi.encryptedStorageClass": True,
+    "addons.csi.defaultStorageClass": "hcloud-volumes-encrypted",
+    "talos.workloadIsolation": True,
+    "talos.filesystemTrim": True,
+}
 
 
 class _RunningCluster:
@@ -47,6 +66,7 @@ class Update:
     errors: list[str]
     warnings: list[str]
     recorder: recording.Recorder
+    worker_patch: str
 
     @property
     def encryption(self) -> str | None:
@@ -65,6 +85,27 @@ class Update:
             args["machineType"]
             for _, args in self.recorder.invokes
             if "nodeID" in json.dumps(args.get("configPatches"))
+        }
+
+    @property
+    def default_classes(self) -> list[str]:
+        (driver,) = self._releases("hcloud-csi")
+        return [entry["name"] for entry in driver["storageClasses"] if entry["defaultStorageClass"]]
+
+    @property
+    def has_passphrase(self) -> bool:
+        (gate,) = self.recorder.of_type("oxide:index:ApiGate")
+        is_declared = bool(self.recorder.of_type("oxide:index:Passphrase"))
+        assert is_declared == ("csi.encryptedStorageClass" in gate.inputs["addons"])
+        return is_declared
+
+    @property
+    def worker_documents(self) -> dict[str, Any]:
+        """The documents of a worker's own patch that protect it, by volume name or kind."""
+        return {
+            document.get("name", document["kind"]): document
+            for document in yaml.safe_load_all(self.worker_patch)
+            if document.get("kind") in ("VolumeConfig", ISOLATION, TRIM)
         }
 
     def _releases(self, name: str) -> list[Any]:
@@ -91,17 +132,30 @@ def released(settings) -> IdentityProps:
     return load(IdentityProps, {**vars(inputs), "choices": None, "history": "deletionProtection"})
 
 
+def with_first_record(settings) -> IdentityProps:
+    """The identity that 0.15.0 has stored for a new cluster."""
+    record = ["cilium.encryption", "talos.diskEncryption", "addons.csi.reclaimPolicy"]
+    return replace(released(settings), safe_defaults=record)
+
+
 def update(olds: IdentityProps | None, settings) -> Update:
     config = _config(settings, is_new=olds is None)
     news = ClusterIdentityLifeCycle().with_defaults(olds, _inputs(config))
     warnings = list(update_warnings(ClusterIdentity.type_token, olds, news)) if olds else []
+    own_patches = {}
+
+    def recorded_patch(*args, is_worker):
+        own_patches[is_worker] = own_patch(*args, is_worker=is_worker)
+        return own_patches[is_worker]
+
     with (
+        patch("oxide_components.components.servers.nodes.own_patch", recorded_patch),
         patch.dict(recording.IDENTITY, safe_defaults=list(news.safe_defaults)),
         patch.object(pulumi.log, "warn", lambda text, *_: warnings.append(text)),
     ):
         recorder = recording.record(lambda: pulumi.export("x", Cluster("x", config).outputs))
     warnings = [text for text in warnings if "does not find" not in text]
-    return Update(news, need_refusals(olds, news), warnings, recorder)
+    return Update(news, need_refusals(olds, news), warnings, recorder, own_patches[True])
 
 
 pytestmark = pytest.mark.usefixtures("offline")
@@ -114,8 +168,202 @@ def test_a_new_cluster_is_encrypted_and_retains_its_volumes_in_every_update():
     for result in (first, second):
         assert result.encryption == "wireguard"
         assert result.encrypted_roles == {"controlplane", "worker"}
-        assert result.policies == ["Retain"]
+        assert result.policies == ["Retain", "Retain"]
         assert result.warnings == []
+
+
+def test_a_new_cluster_isolates_trims_and_encrypts_its_volumes_in_every_update():
+    first = update(None, CSI)
+
+    for result in (first, update(first.identity, CSI)):
+        assert (result.default_classes, result.has_passphrase) == (
+            ["hcloud-volumes-encrypted"],
+            True,
+        )
+        assert result.worker_documents.keys() == {"STATE", "EPHEMERAL", ISOLATION, TRIM}
+        assert result.worker_documents["EPHEMERAL"]["encryption"]["allowDiscards"]
+
+
+@pytest.mark.parametrize("stored", [released, with_first_record])
+def test_an_older_cluster_keeps_its_default_class_and_machine_config(stored):
+    first = update(stored(CSI), CSI)
+
+    for result in (first, update(first.identity, CSI)):
+        assert (result.default_classes, result.has_passphrase) == (["hcloud-volumes"], False)
+        assert result.worker_documents.keys().isdisjoint({ISOLATION, TRIM})
+        assert result.warnings == []
+
+
+def test_an_older_cluster_keeps_the_protections_of_oxide_new_if_their_settings_are_removed():
+    first = update(with_first_record(HARDENED), HARDENED)
+
+    result = update(first.identity, CSI)
+
+    assert (result.default_classes, result.has_passphrase) == (["hcloud-volumes-encrypted"], True)
+    assert result.worker_documents == first.worker_documents
+    assert result.warnings == []
+
+
+def test_an_older_cluster_can_revert_a_protection_that_it_has_enabled_later():
+    olds = update(with_first_record(CSI), CSI).identity
+
+    result = update(update(olds, HARDENED).identity, CSI)
+
+    assert (result.has_passphrase, ISOLATION in result.worker_documents) == (False, False)
+
+
+@pytest.mark.parametrize(
+    ("settings", "kinds"),
+    [
+        ({"talosVersion": "v1.13.9"}, set()),
+        ({"talosVersion": "v1.14.1"}, {TRIM}),
+        ({"talosVersion": "v1.14.2"}, {ISOLATION, TRIM}),
+        ({"talos.extensions": ["siderolabs/iscsi-tools"]}, {TRIM}),
+        ({"talos.extensions": ["siderolabs/gvisor"]}, {ISOLATION, TRIM}),
+        ({"talos.image": "os=talos"}, set()),
+    ],
+)
+def test_the_creation_decides_the_isolation_and_the_trim_for_good(settings, kinds):
+    first = update(None, settings)
+    upgraded = update(first.identity, {"talosVersion": "v1.14.9"})
+
+    for result in (first, upgraded):
+        assert result.worker_documents.keys() & {ISOLATION, TRIM} == kinds
+        assert result.warnings == []
+
+
+@pytest.mark.parametrize("field", ["restore_from", "moved_from"])
+def test_a_continued_cluster_gets_no_isolation(field):
+    config = _config({}, is_new=True)
+    continued = config.with_values(backup=config.backup.with_values(**{field: "old"}))
+
+    assert unsuitable_defaults(continued) == ["talos.workloadIsolation"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "text"),
+    [
+        ({"talos.extensions": ["siderolabs/iscsi-tools"]}, "hides the host's iscsid"),
+        ({"talos.image": "os=talos"}, "must have Talos 1.14"),
+    ],
+)
+def test_a_later_setting_that_conflicts_with_the_default_isolation_gets_a_warning(settings, text):
+    (warning,) = update(update(None, {}).identity, settings).warnings
+
+    assert text in warning
+
+
+def test_a_rollback_names_the_defaults_that_the_older_talos_cannot_read():
+    olds = update(None, {}).identity
+    older = {"talosVersion": "v1.13.9"}
+    disabled = {"talos.workloadIsolation": False, "talos.filesystemTrim": False}
+
+    def refused(settings):
+        news = replace(update(olds, settings).identity, awaits_talosctl=True)
+        return re.findall(r"set --path '(\S+)' false", " ".join(config_refusals(olds, news)))
+
+    assert refused(older) == list(disabled)
+    assert refused(older | disabled) == []
+
+
+@pytest.mark.parametrize(
+    ("settings", "defaults", "has_passphrase"),
+    [
+        ({"addons.csi.encryptedStorageClass": False}, ["hcloud-volumes"], False),
+        ({"addons.csi.defaultStorageClass": "none"}, [], True),
+        (
+            {"addons.csi.values.storageClasses": [{"name": "a", "defaultStorageClass": True}]},
+            ["a"],
+            False,
+        ),
+        (
+            {
+                "addons.csi.values.storageClasses": [
+                    {
+                        "name": "a",
+                        "defaultStorageClass": True,
+                        "extraParameters": ENCRYPTION_PARAMETERS,
+                    }
+                ]
+            },
+            ["a"],
+            True,
+        ),
+    ],
+)
+def test_the_encrypted_class_yields_in_silence(settings, defaults, has_passphrase):
+    result = update(None, settings)
+
+    assert (result.default_classes, result.has_passphrase) == (defaults, has_passphrase)
+    assert result.warnings == []
+
+
+def test_a_later_list_of_classes_keeps_the_passphrase():
+    assert update(
+        update(None, CSI).identity, {"addons.csi.values.storageClasses": []}
+    ).has_passphrase
+
+
+def test_a_failed_identity_keeps_the_passphrase_declared():
+    with patch.dict(recording.IDENTITY, contract=pulumi.UNKNOWN):
+        recorder = recording.record(lambda: Cluster("x", _config(CSI, is_new=False)))
+
+    assert recorder.of_type("oxide:index:Passphrase")
+
+
+def _volume_patch(name, encryption):
+    document = {"apiVersion": "v1alpha1", "kind": "VolumeConfig", "name": name}
+    return {"talos.patches.workers": [{**document, "encryption": encryption}]}
+
+
+OLD_FORM = {"talos.patches.workers": [{"machine": {"systemDiskEncryption": {"ephemeral": KMS}}}]}
+
+
+@pytest.mark.parametrize(
+    ("settings", "volumes"),
+    [
+        (_volume_patch("EPHEMERAL", KMS), {"STATE"}),
+        (_volume_patch("STATE", KMS), {"EPHEMERAL"}),
+        (OLD_FORM, {"STATE"}),
+        (_volume_patch("EPHEMERAL", {"options": ["no_read_workqueue"]}), {"STATE", "EPHEMERAL"}),
+    ],
+)
+def test_only_the_partition_with_the_keys_of_a_patch_loses_oxides_key(settings, volumes):
+    result = update(None, settings)
+
+    assert result.worker_documents.keys() - {ISOLATION, TRIM} == volumes
+    assert result.warnings == []
+
+
+@pytest.mark.parametrize("settings", [_volume_patch("EPHEMERAL", KMS), OLD_FORM])
+def test_a_running_node_with_a_plain_state_partition_keeps_its_config(settings):
+    (own_keys,) = settings["talos.patches.workers"]
+    state = update(None, settings).worker_documents["STATE"]
+    live = yaml.safe_dump_all([own_keys])
+
+    applied = with_encryption_of(live, yaml.safe_dump_all([own_keys, state]))
+
+    assert list(yaml.safe_load_all(applied)) == [own_keys]
+
+
+def test_an_unencrypted_cluster_is_warned_of_one_encrypted_partition():
+    (warning,) = update(released({}), _volume_patch("EPHEMERAL", KMS)).warnings
+
+    assert "but STATE is not" in warning
+
+
+@pytest.mark.parametrize(("disabled", "count"), [(["aws"], 1), (["kubernetes"], 0), (["*"], 0)])
+def test_a_stacks_list_of_disabled_providers_must_not_hide_the_projects(
+    disabled, count, monkeypatch
+):
+    monkeypatch.chdir(ROOT)
+    pulumi.runtime.set_config("pulumi:disable-default-providers", json.dumps(disabled))
+    try:
+        warnings = update(None, {}).warnings
+    finally:
+        pulumi.runtime.set_all_config({})
+
+    assert ["""providers '["aws", "kubernetes"]'""" in text for text in warnings] == [True] * count
 
 
 def test_an_older_cluster_gets_no_encryption_and_no_warning():
@@ -170,7 +418,7 @@ def test_a_users_class_gets_the_policy_unless_it_has_one():
         "Retain",
         "Delete",
     ]
-    assert update(None, {"addons.csi.reclaimPolicy": "Delete"}).policies == ["Delete"]
+    assert update(None, {"addons.csi.reclaimPolicy": "Delete"}).policies == ["Delete", "Delete"]
 
 
 INGRESS_FIREWALL = [
@@ -224,6 +472,7 @@ def _volume(selector):
         ({"cilium.encryption": "wireguard", **_strict("172.16.0.0/16")}, "not contain podCidr"),
         ({"addons.csi": True, **_volume("!system_disk")}, "the volume of a PVC"),
         ({"addons.csi": True, **_volume("disk.dev_path == '/dev/sdb'")}, "the volume of a PVC"),
+        ({"talos.filesystemTrim": True, **OLD_FORM}, "does not trim EPHEMERAL"),
         ({"addons.csi.version": "2.21.1"}, "can format a volume"),
     ],
 )
@@ -256,6 +505,11 @@ def test_the_csi_driver_is_rejected_beside_a_recorded_selector_of_any_disk():
         {"cilium.values.encryption": {"enabled": True, "type": "wireguard"}},
         {"cilium.encryption": "wireguard", "cilium.values.encryption.type": "wireguard"},
         {"talos:image": "mine"},
+        {"talos.filesystemTrim": True, **_volume_patch("STATE", KMS)},
+        {
+            "talos.filesystemTrim": True,
+            **_volume_patch("EPHEMERAL", {**KMS, "allowDiscards": True}),
+        },
         _strict("10.0.0.0/16"),
         _strict("10.0.16.0/21"),
         {"cilium.values.encryption.strictMode.egress": {"enabled": False, "cidr": ""}},

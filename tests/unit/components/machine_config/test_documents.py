@@ -11,6 +11,7 @@ from oxide_components.components.machine_config.documents import (
     NodeFacts,
     api_certificate_patch,
     control_plane_documents,
+    own_patch,
     to_patch,
     worker_documents,
 )
@@ -147,14 +148,17 @@ def test_the_cloud_provider_and_the_serving_certificates_are_settings_of_every_n
         assert kubelet["extraArgs"] == {"rotate-server-certificates": "true"}
 
 
+def _own_patches(cluster):
+    control_plane = own_patch(cluster, CONTROL_PLANE, (), is_worker=False)
+    worker = own_patch(cluster, WORKER, (), is_worker=True)
+    return [list(yaml.safe_load_all(text)) for text in (control_plane, worker)]
+
+
 @pytest.mark.parametrize("is_trimmed", [True, False])
 def test_the_encrypted_data_volume_allows_discards_only_if_it_is_trimmed(is_trimmed: bool) -> None:
     cluster = ClusterFacts(**CLUSTER, disk_encryption=True, filesystem_trim=is_trimmed)
 
-    for documents in (
-        control_plane_documents(cluster, CONTROL_PLANE),
-        worker_documents(cluster, WORKER),
-    ):
+    for documents in _own_patches(cluster):
         volumes = {
             document["name"]: document["encryption"]
             for document in documents
@@ -222,5 +226,4 @@ def test_workload_isolation_is_enabled_on_nodes_of_both_roles() -> None:
     cluster = ClusterFacts(**CLUSTER, workload_isolation=True)
     profile = {"apiVersion": "v1alpha1", "kind": "SecurityProfileConfig", "workloadIsolation": True}
 
-    assert profile in control_plane_documents(cluster, CONTROL_PLANE)
-    assert profile in worker_documents(cluster, WORKER)
+    assert [profile in documents for documents in _own_patches(cluster)] == [True, True]

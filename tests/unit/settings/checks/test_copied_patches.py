@@ -13,6 +13,7 @@ DELETE = {"$patch": "delete"}
 LUKS = {"provider": "luks2", "keys": [{"slot": 0, "nodeID": {}}]}
 SIGNED = "talos.signedKubeletCertificates"
 CONTROLLER = "addons.cloudController"
+UNENCRYPTED = {"talos.diskEncryption": False}
 TRIM = document("FilesystemTrimConfig", interval="24h")
 
 
@@ -56,9 +57,15 @@ SCRIPT = '#!/bin/sh\necho "${HOME}" $PATH {{ .Name }}\n'
         (patches(kubelet(extraArgs={"cloud-provider": "external"})), f"set {CONTROLLER} to true"),
         (patches(external(True)), CONTROLLER),
         (patches(external(False)) | {CONTROLLER: True}, "from initializing new nodes"),
-        (patches(encrypted("EPHEMERAL")), "but STATE is not"),
-        (patches({"machine": {"systemDiskEncryption": {"state": LUKS}}}), "talos.diskEncryption"),
-        (patches(TRIM) | {"talos.diskEncryption": True}, "talos.filesystemTrim"),
+        (patches(encrypted("EPHEMERAL")) | UNENCRYPTED, "but STATE is not"),
+        (
+            patches({"machine": {"systemDiskEncryption": {"state": LUKS}}}) | UNENCRYPTED,
+            "talos.diskEncryption",
+        ),
+        (
+            patches(TRIM) | {"talos.diskEncryption": True, "talos.filesystemTrim": False},
+            "talos.filesystemTrim",
+        ),
         (patches(env("${TOKEN}")), 'all[0] machine.env.a: "${TOKEN}" looks like a placeholder'),
         (patches(env("${domain:-a}")), "placeholder"),
         (patches(env("http://$PROXY_HOST:80")), "$PROXY_HOST"),
