@@ -44,7 +44,7 @@ export GOGC ?= 400
 export GOMEMLIMIT ?= 1GiB
 
 .DEFAULT_GOAL := help
-.PHONY: help install install-all install-emulated collect-soak vet venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-lowest test-go bench acceptance
+.PHONY: help install install-all install-emulated collect-soak vet venv lock up down env recover status check smoke soak lint test test-all test-rest test-releases test-real test-newest test-lowest test-go bench acceptance
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -103,6 +103,9 @@ soak: $(if $(filter real,$(PARTS)),install-all,install-emulated) ## Run the long
 	    || failed="$$failed $(part)";) \
 	  test -z "$$failed" || { echo "Failed parts:$$failed" >&2; exit 1; }
 
+test-newest: install ## Run README's commands with the pulumi and talosctl on PATH, and the newest SDKs and providers
+	@LAB_PLUGINS=$${LAB_PLUGINS:-download} $(PYTEST) -n 0 -x -rP tests/lab/soak/newest_tools.py
+
 test-lowest: venv ## Run the quick tests with the lowest allowed version of each direct dependency
 	@$(PYTHON) -m uv venv --quiet --clear --python $(PYTHON) $(LOWEST)
 	@$(PYTHON) -m uv pip install --quiet --python $(LOWEST) --compile-bytecode \
@@ -128,7 +131,7 @@ install-emulated:
 
 # Fails if a file that pytest does not find by itself no longer imports, or needs a fixture that is gone.
 collect-soak: venv
-	@plan=$$($(PYTHON) -m pytest --setup-plan -q $(SOAK_FILES) tests/lab/soak/official_charts.py) || { echo "$$plan"; exit 1; }
+	@plan=$$($(PYTHON) -m pytest --setup-plan -q $(SOAK_FILES) tests/lab/soak/official_charts.py tests/lab/soak/newest_tools.py) || { echo "$$plan"; exit 1; }
 
 vet: install
 	@cd lab && $(GO) vet ./...

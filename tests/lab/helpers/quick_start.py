@@ -15,6 +15,8 @@ def commands_under(heading: str, page: str) -> list[str]:
 
 NEW, UP, ACCESS, GET_NODES = commands_under("A cluster at Hetzner", "README.md")
 
+YES = {r"(?s)Do you want to perform this \w+\?.*details": "yes"}
+
 
 def new_from(source: object, name: str = "prod") -> str:
     """README's first command, for this source of Oxide."""

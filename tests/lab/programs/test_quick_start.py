@@ -16,12 +16,12 @@ from oxide_components.engine.oxide_version import VERSION
 from tests.lab.helpers import quick_start
 from tests.lab.helpers.hetzner_project import clients_by_kind
 from tests.lab.helpers.packages import git
+from tests.lab.helpers.quick_start import YES
 from tests.lab.helpers.stacks import HEALTHY, Stack, ready_rows
 from tests.lab.helpers.terminal import CTRL_C, Terminal, opened_terminal
 
 pytestmark = pytest.mark.usefixtures("uv_on_path")
 
-YES = {r"(?s)Do you want to perform this \w+\?.*details": "yes"}
 BUILDER_FAULTS = [
     {"kind": "unsupported_location", "server_type": "cx23", "count": 0},
     {"kind": "rescue_boots_base_image", "count": 1},
