@@ -23,6 +23,12 @@ History = Sequence[str] | None
 SERVER_NEED = "server"
 VALUE_NEED = "value"
 """Begins the entries of `unless_recorded`. By itself, it marks a history that has these entries."""
+VALUE_NEED_2 = "value2"
+"""
+The same for the checks that 0.16.0 has added. An older history has `VALUE_NEED` but none of their
+entries, so its recorded values would look new. Each release with such checks needs its own marker.
+"""
+_VALUE_NEEDS = (VALUE_NEED, VALUE_NEED_2)
 
 
 class Verdict(NamedTuple):
@@ -60,20 +66,24 @@ def is_new_need(entry: str, recorded: Sequence[str]) -> bool:
 
     Without a record, as in a restore into a new stack, only a missing server is surely new.
     """
-    if entry.startswith(need(VALUE_NEED, "")) and VALUE_NEED not in recorded:
+    marker, _, digest = entry.partition(":")
+    if marker in _VALUE_NEEDS and marker not in recorded:
+        return False
+    # The same value was only a warning, for example under an older Kubernetes.
+    if marker == VALUE_NEED_2 and digest in recorded:
         return False
     return entry not in recorded if recorded else entry.startswith(need(SERVER_NEED, ""))
 
 
-def unless_recorded(problem: Problem) -> Problem:
+def unless_recorded(problem: Problem, marker: str = VALUE_NEED) -> Problem:
     """Reject a value that no resource checks, unless the cluster's history already has it."""
-    return replace(problem, level=ONLY_NEW, blocks=(need(VALUE_NEED, fingerprint(problem)),))
+    return replace(problem, level=ONLY_NEW, blocks=(need(marker, fingerprint(problem)),))
 
 
 def value_needs(problems: Iterable[Problem]) -> list[str]:
     """Return the history's entries for the problems that `unless_recorded` has made."""
     entries = (entry for problem in problems for entry in problem.blocks)
-    return [VALUE_NEED, *(entry for entry in entries if entry.startswith(need(VALUE_NEED, "")))]
+    return [*_VALUE_NEEDS, *(entry for entry in entries if entry.partition(":")[0] in _VALUE_NEEDS)]
 
 
 def assumed_history(*, may_exist: bool, is_restore: bool = False) -> History:

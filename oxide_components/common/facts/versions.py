@@ -29,6 +29,9 @@ chart in hetznercloud/csi-driver of August 2026, which is 2.22.1.
 OLDEST_HCLOUD_CSI: Final = "2.21.2"
 """Older ones can mistake a late device for an empty one. Source: hetznercloud/csi-driver#1381."""
 
+SAFE_HCLOUD_CSI: Final = "2.24.0"
+"""Older ones do not verify a device's serial number. Source: hetznercloud/csi-driver#1457."""
+
 METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
 """
 The default version of the Helm chart metrics-server. Source: charts/metrics-server/Chart.yaml of
@@ -81,6 +84,10 @@ AUTOSCALER_SINCE: Final = Minor(1, 34)
 The oldest Kubernetes version that `CLUSTER_AUTOSCALER_IMAGE` works with. That autoscaler lists
 objects of the API resource.k8s.io/v1, which older Kubernetes versions do not serve.
 """
+
+
+SAFE_HCLOUD_CSI_SINCE: Final = Minor(1, 34)
+"""The oldest Kubernetes version that `SAFE_HCLOUD_CSI` supports. Source: the driver's changelog."""
 
 
 @dataclass(frozen=True)

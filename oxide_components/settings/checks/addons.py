@@ -10,6 +10,8 @@ from typing import Final
 from oxide_components.common.facts.versions import (
     OLDEST_HCLOUD_CCM,
     OLDEST_HCLOUD_CSI,
+    SAFE_HCLOUD_CSI,
+    SAFE_HCLOUD_CSI_SINCE,
     parse,
     version_of,
 )
@@ -19,7 +21,7 @@ from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
 from oxide_components.redaction import show
 from oxide_components.settings.helm_switches import POD_ROUTES
-from oxide_components.settings.policy import unless_recorded
+from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.invalid_values import check
@@ -33,6 +35,7 @@ from .manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]\S*")
 _PINNED_URL: Final = re.compile(r"https?://[^\s/#][^\s#]*#sha256=[0-9a-f]{64}")
 _CONTROLLER: Final = ("addons.cloudController", "true")
+_CSI_TAG: Final = "node.image.hcloudCSIDriver.tag"
 _CSI_PROBLEMS: Final = "docs/storage.md#known-problems-of-the-csi-driver"
 _SCHEDULING: Final = "cluster.allowSchedulingOnControlPlanes"
 _ADD_NODES: Final = (
@@ -63,10 +66,20 @@ def _old_controller_warning(settings: Settings) -> Iterator[Problem]:
 @check
 def _old_csi_driver_problem(settings: Settings) -> Iterator[Problem]:
     chart = settings.addons.csi
-    if chart and _runs_older_image(chart, OLDEST_HCLOUD_CSI, "node.image.hcloudCSIDriver.tag"):
+    if not chart or not _runs_older_image(chart, SAFE_HCLOUD_CSI, _CSI_TAG):
+        return
+    reason = "can mount or format the wrong device, if a node attaches several volumes"
+    fix = f"remove the key, or use {SAFE_HCLOUD_CSI} or newer ({_CSI_PROBLEMS})"
+    problem = Problem("addons.csi.version", chart.version, reason, fix)
+    kubernetes = parse(settings.kubernetes_version)
+    if _runs_older_image(chart, OLDEST_HCLOUD_CSI, _CSI_TAG):
         reason = "can format a volume that has data, if its device appears late on a node"
-        fix = f"remove the key, or use {OLDEST_HCLOUD_CSI} or newer ({_CSI_PROBLEMS})"
-        yield unless_recorded(Problem("addons.csi.version", chart.version, reason, fix))
+        yield unless_recorded(replace(problem, reason=reason))
+    elif kubernetes and kubernetes.series < SAFE_HCLOUD_CSI_SINCE:
+        fix = f"upgrade Kubernetes to {SAFE_HCLOUD_CSI_SINCE}, and then {fix}"
+        yield replace(problem, fix=fix, level=WARNING)
+    else:
+        yield unless_recorded(problem, VALUE_NEED_2)
 
 
 def _runs_older_image(chart: Chart, oldest: str, tag_path: str) -> bool:

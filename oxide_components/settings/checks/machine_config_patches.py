@@ -31,6 +31,7 @@ from oxide_components.common.formats.translation import pieces_of
 from oxide_components.config_commands import set_command
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Position, Problem
 from oxide_components.redaction import SECRET_TEXT, show
+from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 
 from .conflicting_kinds import INSTALLED, as_written, no_effect_problems, translation_problems
 from .credential_lifetime import lifetime_problems
@@ -116,6 +117,8 @@ _OWN_LINKS: Final = ("eth0", "eth1")
 
 _MAX_PODS: Final = ("machine.kubelet.extraArgs.max-pods", "machine.kubelet.extraConfig.maxPods")
 
+_KERNEL_ARGS: Final = "machine.install.extraKernelArgs"
+
 _NEXT_UPGRADE: Final = (
     "has no effect before the next Talos upgrade, because only the installer reads it"
 )
@@ -126,7 +129,7 @@ _COSTS_LABELS: Final = (
     "fails because kubelets may not change taints"
 )
 
-_INEFFECTIVE: Final = {
+_INEFFECTIVE: Final[Mapping[str, tuple[object, str, str]]] = {
     "machine.install.disk": ("/dev/sda", INSTALLED, "remove it"),
     "machine.install.diskSelector": (None, INSTALLED, "remove it"),
     "machine.install.wipe": (False, INSTALLED, "remove it"),
@@ -137,9 +140,9 @@ _INEFFECTIVE: Final = {
         _NEXT_UPGRADE,
         "remove it, and put kernel arguments in the schematic (talos.schematicId)",
     ),
-    "machine.install.extraKernelArgs": (
-        None,
-        _NEXT_UPGRADE,
+    _KERNEL_ARGS: (
+        [],
+        "has no effect, because neither a server's image nor a Talos upgrade applies it",
         "create a schematic with these arguments at factory.talos.dev, and set talos.schematicId",
     ),
     "machine.kubelet.registerWithFQDN": (False, _RENAMES, "remove it"),
@@ -181,14 +184,17 @@ def user_patch_problems(
             continue
         problems = patch_problems(patch, cluster_name, worker=worker, own=own)
         if parsed := documents(patch):
-            problems += [
-                problem if problem.is_warning else replace(problem, level=ONLY_NEW)
-                for problem in ineffective_patch(patch, worker=worker)
-            ]
+            problems += map(_rejected_if_new, ineffective_patch(patch, worker=worker))
         for problem in problems:
             yield replace(problem, setting=f"{entry} {problem.setting}".rstrip())
         for document in parsed:
             yield from split_keys(entry, document)
+
+
+def _rejected_if_new(problem: Problem) -> Problem:
+    if problem.setting == _KERNEL_ARGS:
+        return unless_recorded(problem, VALUE_NEED_2)
+    return problem if problem.is_warning else replace(problem, level=ONLY_NEW)
 
 
 @lru_cache(maxsize=2048)

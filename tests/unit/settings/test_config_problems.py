@@ -56,7 +56,6 @@ def test_a_bad_setting_is_one_short_line_with_key_value_reason_and_fix(bad: Bad)
             "firewall drops",
         ),
         (patch({"machine": {"install": {"disk": "/dev/sdb"}}}), "boot from an installed image"),
-        (patch({"machine": {"install": {"extraKernelArgs": ["quiet"]}}}), "talos.schematicId"),
     ],
 )
 def test_a_doubtful_value_that_can_be_reverted_only_warns(

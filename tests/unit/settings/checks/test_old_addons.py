@@ -35,7 +35,7 @@ def _node_image(tag):
         ({"version": "2.21.1"}, True),
         ({"version": "v2.19.0"}, True),
         ({"version": "2.9.0"}, True),
-        ({"version": "2.21.2"}, False),
+        ({"version": "2.24.0"}, False),
         (True, False),
         ({"version": "2.19.0", "values": _node_image("v2.24.3")}, False),
         ({"version": "2.19.0", "chart": "./lab/charts/hcloud-csi"}, False),
