@@ -50,6 +50,7 @@ from .machine_config.cluster_args import ClusterArgs
 from .machine_config.documents import NodeFacts
 from .machine_config.provider_functions import talosconfig
 from .network import Network
+from .previewed_kubeconfig import known_in_preview
 from .servers.control_planes import PlannedControlPlanes, control_plane_patches
 from .servers.image_selection import image_for
 from .servers.join import JoinArgs
@@ -412,8 +413,10 @@ class ControlPlane(Part):
         cluster = GuardedCluster(name=name, kubeconfig=access.kubeconfig, gate=access.gate)
         self.provider_guard.guard(cluster)
         for_program = partial(self.provider_guard.for_program, self, cluster)
-        self.kubeconfig = for_program("kubeconfig", access.kubeconfig)
-        self.provider_kubeconfig = for_program("provider_kubeconfig", access.provider_kubeconfig)
+        known = partial(known_in_preview, self, gate=access.gate)
+        self.applications_kubeconfig = known("provider_kubeconfig", access.provider_kubeconfig)
+        self.kubeconfig = for_program("kubeconfig", known("kubeconfig", access.kubeconfig))
+        self.provider_kubeconfig = for_program("provider_kubeconfig", self.applications_kubeconfig)
         # Oxide's own resources get the kubeconfig that is never held back.
         self.current_kubeconfig = access.provider_kubeconfig
         self.endpoint = access.endpoint

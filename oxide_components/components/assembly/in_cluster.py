@@ -59,7 +59,7 @@ def offer_to_applications(
     applications = Applications(
         cluster_name=cluster.config.cluster_name,
         scope=cluster.scope,
-        kubeconfig=plane.current_kubeconfig,
+        kubeconfig=plane.applications_kubeconfig,
         has_checked_address=plane.has_checked_address,
         gate=plane.gate,
         account=cluster.account,
