@@ -49,6 +49,16 @@ def is_unreachable_cluster(reason: str) -> bool:
     return any(text in reason for text in texts)
 
 
+def is_unknown_provider(warning: str) -> bool:
+    """Return whether a preview could not ask a resource's provider for its changes."""
+    return "provider for this resource has inputs that are not known" in warning
+
+
+def is_incomplete_preview(warning: str) -> bool:
+    """Return whether the Kubernetes provider could not render a chart or manifest."""
+    return "have unknown values. Preview is incomplete" in warning
+
+
 def is_aborted_program(reason: str) -> bool:
     """Return whether an error only says that the engine has stopped at another error."""
     if reason == "preview failed":

@@ -30,20 +30,29 @@ class _Storage:
 
     claims: Sequence[Manifest]
     volumes: Mapping[str, Manifest]
-    namespace_uids: Mapping[str, str]
+    namespaces: Mapping[str, Manifest]
     stateful_sets: Mapping[str, Manifest]
     """By UID."""
 
     @property
     def uids(self) -> set[str]:
-        return {*map(_uid, self.claims), *self.namespace_uids.values(), *self.stateful_sets}
+        return {*map(_uid, [*self.claims, *self.namespaces.values()]), *self.stateful_sets}
 
     def holders(self, claim: Manifest) -> Iterator[str]:
         """Yield a key of each step that would delete the PVC, nearest first. See `_keys`."""
         yield _uid(claim)
         yield f"PVC {qualified_name(claim)}"
         yield from self._owners(claim)
-        yield self.namespace_uids.get(claim["metadata"]["namespace"], "")
+        if namespace := self.namespaces.get(claim["metadata"]["namespace"]):
+            yield _uid(namespace)
+            yield from self._owners(namespace)
+
+    def scalers(self, claim: Manifest) -> Iterator[str]:
+        """Yield each Helm release that would delete the PVC by scaling down a StatefulSet."""
+        prefix = qualified_name(claim).rpartition("-")[0]
+        for stateful_set in self.stateful_sets.values():
+            if _deletes_when_scaled(stateful_set) and prefix in _claim_prefixes(stateful_set):
+                yield from _release_of(stateful_set, even_if_kept=True)
 
     def _owners(self, manifest: Manifest) -> Iterator[str]:
         for owner in list_at(manifest, "metadata.ownerReferences"):
@@ -53,26 +62,53 @@ class _Storage:
 
 
 def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
-    """Return a line for each PVC that the update deletes. Ask no cluster if it can delete none."""
-    steps = {key: step for step in preview.steps.values() for key in _keys(step)}
-    if not steps:
+    """
+    Return a line for each PVC that the update deletes, and for each whose data it may delete.
+
+    Ask no cluster if it can delete none.
+    """
+    keyed = [(key, step) for step in preview.steps.values() for key in _keys(step)]
+    if not keyed:
         return []
+    steps = {key: step for key, step in keyed if _is_certain(step)}
+    risks = {key: step for key, step in keyed if not _is_certain(step)}
     lines: list[str] = []
     seen: set[str] = set()
     for storage in _answering(apis):
         seen |= storage.uids
         for claim in storage.claims:
-            if step := next((steps[key] for key in storage.holders(claim) if key in steps), None):
-                lines.append(_loss_text(step, claim, storage))
+            pv = storage.volumes.get(value_at(claim, "spec.volumeName"))
+            holders = list(storage.holders(claim))
+            if step := _first(steps, holders):
+                lines.append(_loss_text(step, claim, pv))
+                continue
+            risk = _first(risks, [*holders, *storage.scalers(claim)])
+            if risk and pv and not _is_retained(pv):
+                lines.append(_risk_text(risk, claim, pv))
     unseen = (step for key, step in steps.items() if key not in seen)
     lines += (_unchecked_text(step) for step in unseen if step.kind in (_CLAIM, _NAMESPACE))
     return [*map(publishable, lines)]
 
 
+def _first(steps: Mapping[str, Step], keys: Iterable[str]) -> Step | None:
+    return next((steps[key] for key in keys if key in steps), None)
+
+
+def _is_upgrade(step: Step) -> bool:
+    """Helm deletes the objects that an upgrade no longer renders. No preview shows them."""
+    return step.kind == _RELEASE and step.op == "update"
+
+
+def _is_certain(step: Step) -> bool:
+    return not (step.unknown_with or _is_upgrade(step))
+
+
 def _keys(step: Step) -> Iterator[str]:
-    """Yield a key for each object that the step deletes: its UID, or else its name."""
+    """Yield a key for each object that the step can delete: its UID, or else its name."""
     if step.kind == _STATEFUL_SET and step.op == "update":
         yield from _scaled_away(step)
+    elif _is_upgrade(step):
+        yield _name(step)
     # Deleting a patch only gives up some fields of its object.
     elif step.deletes_object and re.fullmatch("kubernetes:.*(?<!Patch)", step.kind):
         yield _name(step) if step.kind == _RELEASE else _uid(step.recorded)
@@ -80,15 +116,27 @@ def _keys(step: Step) -> Iterator[str]:
 
 def _scaled_away(step: Step) -> Iterator[str]:
     """Yield the PVCs that a StatefulSet deletes together with its last replicas."""
-    policy = value_at(step.wanted, "spec.persistentVolumeClaimRetentionPolicy.whenScaled")
     before, after = (value_at(values, "spec.replicas") for values in (step.recorded, step.wanted))
-    if policy != "Delete" or not (isinstance(before, int) and isinstance(after, int)):
+    if not (
+        _deletes_when_scaled(step.wanted) and isinstance(before, int) and isinstance(after, int)
+    ):
         return
-    namespace, _, name = _name(step).partition("/")
     first = value_at(step.recorded, "spec.ordinals.start") or 0
-    for template in list_at(step.recorded, "spec.volumeClaimTemplates"):
+    for prefix in _claim_prefixes(step.recorded):
         for ordinal in range(first + after, first + before):
-            yield f"PVC {namespace}/{template['metadata']['name']}-{name}-{ordinal}"
+            yield f"PVC {prefix}-{ordinal}"
+
+
+def _deletes_when_scaled(stateful_set: Manifest) -> bool:
+    policy = value_at(stateful_set, "spec.persistentVolumeClaimRetentionPolicy.whenScaled")
+    return bool(policy == "Delete")
+
+
+def _claim_prefixes(stateful_set: Manifest) -> Iterator[str]:
+    """Yield the qualified names of a replica's PVCs, without the ordinal."""
+    namespace, name = (value_at(stateful_set, f"metadata.{key}") for key in ("namespace", "name"))
+    for template in list_at(stateful_set, "spec.volumeClaimTemplates"):
+        yield f"{namespace}/{template['metadata']['name']}-{name}"
 
 
 def _answering(apis: Iterable[KubernetesApi]) -> Iterator[_Storage]:
@@ -103,10 +151,7 @@ def _storage_of(api: KubernetesApi) -> _Storage:
     return _Storage(
         claims=api.items("/api/v1/persistentvolumeclaims"),
         volumes={qualified_name(pv): pv for pv in api.items("/api/v1/persistentvolumes")},
-        namespace_uids={
-            qualified_name(namespace): _uid(namespace)
-            for namespace in api.items("/api/v1/namespaces")
-        },
+        namespaces={qualified_name(entry): entry for entry in api.items("/api/v1/namespaces")},
         stateful_sets={_uid(entry): entry for entry in api.items("/apis/apps/v1/statefulsets")},
     )
 
@@ -122,11 +167,11 @@ def _name(step: Step) -> str:
     return "/".join(filter(None, parts))
 
 
-def _release_of(manifest: Manifest) -> Iterator[str]:
+def _release_of(manifest: Manifest, *, even_if_kept: bool = False) -> Iterator[str]:
     """Yield the Helm release whose deletion deletes the object, if there is one."""
     annotations = value_at(manifest, "metadata.annotations") or {}
     name = annotations.get("meta.helm.sh/release-name")
-    if name and annotations.get("helm.sh/resource-policy") != "keep":
+    if name and (even_if_kept or annotations.get("helm.sh/resource-policy") != "keep"):
         yield f"{annotations.get('meta.helm.sh/release-namespace')}/{name}"
 
 
@@ -136,19 +181,33 @@ def _verb(step: Step) -> str:
     return "replaced" if step.is_replacement else "deleted"
 
 
-def _loss_text(step: Step, claim: Manifest, storage: _Storage) -> str:
+def _loss_text(step: Step, claim: Manifest, pv: Manifest | None) -> str:
     loss = _verb(step)
     if step.kind != _CLAIM:
         loss = f"deleted, because {noun_of(step.kind)} {_name(step)} is {_verb(step)}"
-    pv = storage.volumes.get(value_at(claim, "spec.volumeName"))
     return f"PVC {qualified_name(claim)} is {loss}. {_fate(pv)}"
+
+
+def _risk_text(step: Step, claim: Manifest, pv: Manifest) -> str:
+    if step.unknown_with:
+        cause = f"{step.unknown_with} needs a value that only the update provides"
+        risk = f"What happens to PVC {qualified_name(claim)} is unknown, because {cause}"
+    else:
+        cause = f"Helm release {_name(step)} is upgraded, and no preview shows its objects"
+        risk = f"PVC {qualified_name(claim)} is possibly deleted, because {cause}"
+    volume = f"Its volume (PV {qualified_name(pv)})"
+    return f"{risk}. {volume} has the reclaim policy `Delete` ({_NOT_RETAINED})"
+
+
+def _is_retained(pv: Manifest) -> bool:
+    return bool(value_at(pv, "spec.persistentVolumeReclaimPolicy") == "Retain")
 
 
 def _fate(pv: Manifest | None) -> str:
     if pv is None:
         return "It has no volume"
     volume = f"Its volume (PV {qualified_name(pv)})"
-    if value_at(pv, "spec.persistentVolumeReclaimPolicy") == "Retain":
+    if _is_retained(pv):
         return f"{volume} keeps its data, but a new PVC does not get it by itself ({_RETAINED})"
     return f"{volume} is deleted with all its data ({_NOT_RETAINED})"
 

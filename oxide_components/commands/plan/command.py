@@ -83,7 +83,7 @@ class Plan:
     has_changes: bool = False
     nodes: Sequence[NodeStep] = ()
     claims: Sequence[str] = ()
-    """One line for each PVC that is deleted or replaced, with the fate of its volume."""
+    """One line for each PVC that is or may be deleted or replaced, with the fate of its volume."""
     minutes: int = 0
     """Estimated duration of the node changes, in minutes."""
     obstacles: Sequence[str] = ()

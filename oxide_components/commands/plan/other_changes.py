@@ -82,6 +82,8 @@ def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
             )
         elif (step.kind, step.op) == (AutoscaledPool.type_token, "delete"):
             yield OtherChange(f"delete autoscaled pool {step.recorded['pool']} with its nodes")
+        elif step.unknown_with and step.op == "delete":
+            yield OtherChange(f"unknown changes of {step.unknown_with}")
         elif noun := noun_of(step.kind):
             text = f"{_verb(step)} {noun} {_name(urn, step)}".rstrip()
             yield OtherChange(text, is_creation=step.op == "create")

@@ -15,6 +15,8 @@ from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.components.machine_config.dry_run import strings_in
 from oxide_components.engine.properties import is_known, load
 
+from .unknown_steps import unknown_steps
+
 _FRAME: Final = re.compile(r"^(error: )?(\S+ resource '\S+' has a problem: )?")
 """Matches the prefix that Pulumi adds to an error message."""
 
@@ -35,6 +37,8 @@ class Step:
     """Whether the resource has the option `retainOnDelete`."""
     is_deleted_with: bool = False
     """Whether the update also deletes the resource that its option `deletedWith` names."""
+    unknown_with: str = ""
+    """The chart, manifest or release that Pulumi could not preview. If set, `op` is a guess."""
 
     @property
     def is_replacement(self) -> bool:
@@ -107,10 +111,13 @@ def read(text: str) -> Preview:
     messages = []
     warnings = set()
     facts = {}
-    deleted = {entry["urn"] for entry in digest.get("steps") or () if entry["op"] == "delete"}
+    # A refresh step has a new state even if the update then deletes the resource.
+    entries = [entry for entry in digest.get("steps") or () if entry["op"] != "refresh"]
+    deleted = {entry["urn"] for entry in entries if entry["op"] == "delete"}
+    unknown = unknown_steps(entries, digest.get("diagnostics") or ())
     # A replaced resource has a delete step and a create step with the same URN. Process deletions
     # first, so that the create step is the one that stays in `steps`.
-    for entry in sorted(digest.get("steps") or (), key=lambda entry: "newState" in entry):
+    for entry in sorted(entries, key=lambda entry: "newState" in entry):
         old = entry.get("oldState") or {}
         new = entry.get("newState") or {}
         state = new or old
@@ -123,6 +130,7 @@ def read(text: str) -> Preview:
             step = Step(
                 entry["op"], state["type"], needs, recorded, wanted, is_retained, is_deleted_with
             )
+            step = replace(step, unknown_with=unknown.get(entry["urn"], ""))
             steps[entry["urn"]] = replace(step, op="same") if _moves_current(step) else step
     for entry in digest.get("diagnostics") or ():
         urn = entry.get("urn", "")

@@ -55,6 +55,16 @@ kubernetes.core.v1.PersistentVolumeClaim(
 OWN_NAMESPACE = """
 kubernetes.core.v1.Namespace("doomed", metadata={"name": "doomed"}, opts=cluster.kubernetes_options)
 """
+OWN_CHARTS = """
+import pulumi
+import pulumi_kubernetes as kubernetes
+inside = cluster.kubernetes_options
+own = pulumi.ResourceOptions(provider=kubernetes.Provider("own", kubeconfig=cluster.kubeconfig))
+values = {"persistence": True}
+kubernetes.helm.v4.Chart("shop", chart="./db", values=values, opts=inside)
+kubernetes.helm.v4.Chart("blog", chart="./db", values={**values, "api": cluster.endpoint}, opts=own)
+kubernetes.helm.v3.Release("wiki", name="wiki", chart="./db", values={**values}, opts=inside)
+"""
 
 
 @pytest.fixture(scope="module")
@@ -243,6 +253,41 @@ def test_the_plan_says_what_becomes_of_the_volumes_of_deleted_pvcs(stack: Stack)
         f"PVC doomed/lost {cause} (PV {lost}) is deleted with all its data",
     ]
     assert volume.labels["pv-name"] == kept
+
+
+def test_the_plan_tells_kept_pvcs_of_charts_from_doubtful_ones(stack: Stack) -> None:
+    chart = stack.project / "db"
+    (chart / "templates").mkdir(parents=True)
+    (chart / "Chart.yaml").write_text("{apiVersion: v2, name: db, version: 1.0.0}")
+    manifests = yaml.safe_dump_all(database("{{ .Release.Name }}"))
+    template = "{{ if .Values.persistence }}\n" + manifests + "{{ end }}"
+    (chart / "templates" / "db.yaml").write_text(template)
+    program = stack.project / "__main__.py"
+    original = program.read_text()
+    program.write_text(original + OWN_CHARTS)
+    stack.up()
+    for pv in stack.kubectl("get", "pv", "-o=name").split():
+        stack.kubectl("patch", pv, "-p", '{"spec": {"persistentVolumeReclaimPolicy": "Delete"}}')
+
+    stack.set("controlPlanes", 3)
+    grown = plan_of(stack)
+    stack.set_all({"controlPlanes": 1, "api.loadBalancer": "public", "api.allowPublic": True})
+    program.write_text(original + OWN_CHARTS.replace("{**values}", '{"persistance": True}'))
+    doubtful = plan_of(stack)
+    stack.unset("api")
+    program.write_text(original)
+    stack.up()
+    eventually("the PVs are gone", lambda: not objects(stack, "persistentvolumes"))
+
+    assert grown["claims"] == []
+    assert not [text for text in grown["others"] if re.search("delete|unknown|wiki", text)]
+    assert [line.partition(",")[0] for line in doubtful["claims"]] == [
+        "What happens to PVC default/blog is unknown",
+        "PVC default/wiki is possibly deleted",
+    ]
+    assert [text for text in doubtful["others"] if re.search("delete|unknown", text)] == [
+        "unknown changes of Chart blog"
+    ]
 
 
 def test_a_talos_upgrade_and_oxide_replace_fail_no_request(stack: Stack) -> None:
