@@ -15,7 +15,7 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, p
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.settings.cilium_values import merge
-from oxide_components.settings.policy import unless_recorded
+from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, known
 
 from .cilium_conflicts import Agent
@@ -163,7 +163,8 @@ def trim_problems(settings: Settings) -> Iterator[Problem]:
         if patches and not allows_discards(documents_of(profile.patches)):
             reason = f"does not trim EPHEMERAL, which {patches[-1].setting} encrypts with its keys"
             fix = f"use a VolumeConfig with {DISCARDS} for that partition, or disable {key}"
-            yield unless_recorded(Problem(key, "true", reason, fix, correction=(key, "false")))
+            problem = Problem(key, "true", reason, fix, correction=(key, "false"))
+            yield unless_recorded(problem, VALUE_NEED_2)
 
 
 def _has_ephemeral_keys(patch: Patch) -> bool:

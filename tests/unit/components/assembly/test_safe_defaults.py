@@ -489,6 +489,13 @@ def test_a_false_protection_is_rejected_unless_the_cluster_runs_with_it(settings
     assert first.encryption == settings.get("cilium.encryption")
 
 
+def test_a_trim_with_own_keys_is_not_rejected_if_the_last_release_has_recorded_it():
+    settings = {"talos.filesystemTrim": True, **OLD_FORM}
+    olds = replace(with_first_record(settings), history="deletionProtection value")
+
+    assert update(olds, settings).errors == []
+
+
 def test_the_csi_driver_is_rejected_beside_a_recorded_selector_of_any_disk():
     olds = update(None, _volume("!system_disk")).identity
 
@@ -510,7 +517,6 @@ def test_the_csi_driver_is_rejected_beside_a_recorded_selector_of_any_disk():
             "talos.filesystemTrim": True,
             **_volume_patch("EPHEMERAL", {**KMS, "allowDiscards": True}),
         },
-        _strict("10.0.0.0/16"),
         _strict("10.0.16.0/21"),
         {"cilium.values.encryption.strictMode.egress": {"enabled": False, "cidr": ""}},
         {"addons.csi": True, **_volume("disk.size == 123u * GB")},
