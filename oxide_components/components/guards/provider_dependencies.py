@@ -12,7 +12,9 @@ from typing import Any
 import pulumi
 from pulumi.runtime import get_root_resource
 
+from oxide_components.common.mocked import is_offline
 from oxide_components.engine.program_data import program_data
+from oxide_components.engine.recorded_state import recorded_state
 from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
 
 
@@ -59,17 +61,15 @@ class _ComponentTree:
         return isinstance(entry, pulumi.Resource) and entry in self._children
 
     async def _existing(self, components: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
+        """Wait for all resources of the components, and return those that the state has."""
+        # Unlike an unknown ID, the state gives the preview and the update the same answer.
+        state = {} if is_offline() else await recorded_state()
         resources = [resource for component in components for resource in self._below(component)]
-        missing = [
-            resource
-            for resource in resources
-            if isinstance(resource, pulumi.CustomResource) and not await resource.id.is_known()
-        ]
-        # Every complete cluster has this one. Without it, the creation has failed, and
-        # `--continue-on-error` must skip the provider's resources.
-        if any(isinstance(resource, KubernetesVersion) for resource in missing):
-            return resources
-        return [resource for resource in resources if resource not in missing]
+        urns = {resource: await resource.urn.future() for resource in resources}
+        recorded = [resource for resource in resources if urns[resource] in state]
+        # Until a cluster is complete, `--continue-on-error` must skip the provider after a failure.
+        is_complete = any(entry["type"] == KubernetesVersion.type_token for entry in state.values())
+        return recorded if is_complete else resources
 
     def _below(self, component: pulumi.Resource) -> Iterator[pulumi.Resource]:
         for child in self._children[component]:
