@@ -15,6 +15,7 @@ from oxide_components.config_commands import inside, set_command
 from oxide_components.errors import ATTENTION, MAPPING_WITH_KEYS, ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import SECRET_TEXT, show
 from oxide_components.settings.mode_selection import ModeSelection
+from oxide_components.settings.policy import unless_recorded
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (
     Setting,
@@ -36,6 +37,11 @@ _PASSWORD: Final = re.compile(r"(?:addons|cilium)\.\S+ +\w+://[^\s/]+@")
 """
 Matches "SETTING URL" if the setting is under `addons` or `cilium` and the URL has credentials.
 """
+
+_DECIDES_NODES: Final = re.compile(
+    r"controlPlanes|workers|workerPools(\[\d+\]\.generation)?|rollout\.workersGeneration"
+)
+"""Matches the settings whose fallback to their default can remove nodes."""
 
 _NOT_SECRET: Final = (
     "cannot be kept secret, because it appears in resource names, plans and messages"
@@ -109,6 +115,8 @@ class Reader(Report):
             if raw == "null":
                 # Pulumi passes an empty value as "null".
                 return None
+            if _DECIDES_NODES.fullmatch(key) and isinstance(raw, str) and not visible(raw):
+                return raw
             return structure(raw) if setting and setting.kind in ("array", "object") else raw
         except ParseError as error:
             return self._invalid(key, raw, error)
@@ -160,10 +168,8 @@ class Reader(Report):
         if value is INVALID:
             return INVALID
         if value is None:
-            if is_switch and setting.key in values and not self.is_in_code(path):
-                fix = "set it to true, or remove the key"
-                error = ParseError("is empty, so it stays disabled", fix, "true")
-                self._remember(path, None, error, WARNING)
+            if setting.key in values and not self.is_in_code(path):
+                self._report_empty(path, None, setting)
             return self._default(path, None, setting)
         self.set_paths.add(path)
         if is_switch:
@@ -185,10 +191,25 @@ class Reader(Report):
         if setting.default is MISSING:
             reason = "is missing" if value is None else "is empty"
             return self._invalid(path, value, ParseError(reason, setting.choices))
-        if value is None or setting.optional or setting.default in ("", ()):
+        if value is None:
+            return setting.default
+        if setting.optional or setting.default in ("", ()):
+            self._report_empty(path, value, setting)
             return setting.default
         fix = f"set a value, or remove the key to use {show(str(setting.default))}"
         return self._invalid(path, value, ParseError("is empty", fix))
+
+    def _report_empty(self, path: str, value: str | None, setting: Setting) -> None:
+        """Report an empty value, as from a script's unset variable, if its default may surprise."""
+        if value is None and note.BOOL_OR_MAPPING in setting.notes:
+            fix = "set it to true, or remove the key"
+            error = ParseError("is empty, so it stays disabled", fix, "true")
+            self._remember(path, None, error, WARNING)
+        elif _DECIDES_NODES.fullmatch(path):
+            default = setting.default or "[]"
+            reason = f"is empty, and its default {default} can remove nodes"
+            fix = f"set the value that the cluster should have, or write {default} if you mean that"
+            self.add(unless_recorded(Problem(path, show(value), reason, fix)))
 
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
         """Coerce a value to the structure of its setting, and parse its parts recursively."""
