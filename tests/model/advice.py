@@ -1,5 +1,6 @@
 """Extracts the commands that Oxide's errors and warnings advise, and runs them on the model."""
 
+import json
 import re
 import shlex
 from collections.abc import Iterable
@@ -134,6 +135,9 @@ def _run(life: Life, words: list[str], message: str) -> str | None:
                 node.pods = {}
         case ["kubectl", "-n", "default", "delete", "pvc", claim]:
             world.local_volumes.discard(claim.removeprefix("local-"))
+        case ["kubectl", "-n", "default", "patch", "deployment", "web", "-p", patch]:
+            for spec in world.pod_specs.values():
+                spec |= json.loads(patch)["spec"]["template"]["spec"]
         case ["hcloud", "server", "reset"]:
             for server in world.servers.values():
                 if world.hangs(server):

@@ -15,7 +15,7 @@ from .objects import Node, to_datetime
 from .world import CONFIG_VERSION_KEY, STATIC_PODS, World
 
 _DRAIN_SECONDS = 15
-_OWNER = {"kind": "ReplicaSet", "name": "web", "uid": "web", "controller": True}
+_OWNER = {"kind": "ReplicaSet", "name": "web-1", "uid": "web", "controller": True}
 
 
 class FakeKubernetesApi(KubernetesApi):
@@ -71,6 +71,8 @@ class FakeKubernetesApi(KubernetesApi):
             case "GET", ["api", "v1", "pods"]:
                 name = query["fieldSelector"].partition("=")[2]
                 return 200, {"items": self._pods(name)}
+            case "GET", ["api", "v1", "namespaces", "default", "pods"]:
+                return 200, {"items": [pod for name in world.pod_specs for pod in self._pods(name)]}
             case "GET", ["apis", "coordination.k8s.io", "v1", "namespaces", _, "leases"]:
                 return 200, {"items": _leases(world, query.get("fieldSelector", ""))}
             case "GET", ["api", "v1", "services"]:
@@ -153,9 +155,11 @@ class FakeKubernetesApi(KubernetesApi):
                     "name": pod,
                     "namespace": "default",
                     "uid": pod,
+                    "labels": {"pod-template-hash": "1"},
                     "ownerReferences": [_OWNER],
                     **({"deletionTimestamp": str(terminates_at)} if terminates_at else {}),
-                }
+                },
+                "spec": {"nodeName": name, **self.world.pod_specs.get(name, {})},
             }
             for pod, terminates_at in (node.pods if node else {}).items()
         ]

@@ -10,8 +10,10 @@ from oxide_components.provider.nodes.resources import node as node_resource
 
 from .advice import advice_in
 from .desired_settings import ClusterSpec, Pool
+from .flaws import BAD, Flaw
 from .life import Life
 from .machine_config_text import is_encrypted, needs_1_14
+from .objects import Server
 from .program import declared_goals
 
 CONTROL_PLANE = "demo-cp-1"
@@ -199,14 +201,75 @@ def test_local_data_does_not_keep_an_encrypted_node_from_changing_back() -> None
     assert life.world.server_named(WORKER).type == "cx33"
 
 
-@pytest.mark.parametrize("case", ["off", "not encrypted yet"])
-def test_local_data_does_not_keep_the_type_of_other_nodes(case: str) -> None:
-    life = _started(ENCRYPTED if case == "off" else NEW)
+def test_local_data_does_not_keep_the_type_of_a_node_that_is_not_encrypted_yet() -> None:
+    life = _started(NEW)
     _up(life, ENCRYPTED)
     life.world.local_volumes.add(WORKER)
-    if case == "off":
-        life.world.server_named(WORKER).on = False
 
     _up(life, LARGER)
 
     assert life.world.server_named(WORKER).type == "cx43"
+
+
+def _with_down_worker(outage: str) -> Life:
+    life = _started(ENCRYPTED)
+    server = life.world.server_named(WORKER)
+    if outage == "off":
+        server.on = False
+    elif outage == "silent":
+        server.dead = True
+    else:
+        life.world.flaws.append(_BreaksFirstType("type", "kubelet", WORKER))
+    life.world.sleep(100)
+    return life
+
+
+class _BreaksFirstType(Flaw):
+    def breaks(self, server: Server) -> bool:
+        return server.name == self.node and server.type == "cx33"
+
+
+@pytest.mark.parametrize("outage", ["off", "silent", "not Ready"])
+@pytest.mark.parametrize("is_previewed", [True, False])
+def test_local_data_keeps_the_type_of_a_node_that_is_down(outage, is_previewed, monkeypatch):
+    life = _with_down_worker(outage)
+    if not is_previewed:
+        monkeypatch.setattr(node_resource, "_refuse_locked_data", lambda *_: None)
+
+    failures = _refused_type_change(life)
+    assert life.engine.last.refused == is_previewed
+
+    for advice in advice_in(failures):
+        advice.follow(life)
+    life.engine.up(declared_goals(LARGER.settings()))
+    assert life.world.server_named(WORKER).type == "cx43"
+
+
+@pytest.mark.parametrize("outage", ["off", "not Ready"])
+def test_a_new_type_repairs_an_encrypted_node_without_local_data(outage: str) -> None:
+    life = _with_down_worker(outage)
+
+    _up(life, LARGER)
+
+    assert life.world.server_named(WORKER).type == "cx43"
+
+
+def test_the_repair_reverts_a_failed_type_change_despite_local_data() -> None:
+    life = _started(ENCRYPTED)
+    life.world.flaws.append(Flaw("type", "boot"))
+    assert not life.up(replace(ENCRYPTED, pools={"worker": Pool(count=1, type=BAD)})).ok
+    life.world.local_volumes.add(WORKER)
+
+    _up(life, ENCRYPTED)
+
+    assert life.world.server_named(WORKER).type == "cx33"
+    assert not [warning for warning in life.world.warnings if "not repaired" in warning]
+
+
+def test_the_only_control_plane_gets_a_new_type_although_its_api_is_down() -> None:
+    life = _started(ENCRYPTED)
+    life.world.server_named(CONTROL_PLANE).on = False
+
+    _up(life, replace(ENCRYPTED, control_plane_type=1))
+
+    assert life.world.server_named(CONTROL_PLANE).type == "cx43"

@@ -53,6 +53,8 @@ class World:
         """False after a user has deleted Cilium's DaemonSet."""
         self.bootstrapped = False
         self.local_volumes: set[str] = set()
+        self.pod_specs: dict[str, dict[str, Any]] = {}
+        """The spec of the pods on a node, by the node's name."""
         """The nodes that have a bound local PersistentVolume, whose PVC is `local-NODE`."""
         self.locked_out: tuple[Api, ...] = ()
         """The APIs whose requests from the operator's machine a firewall drops."""

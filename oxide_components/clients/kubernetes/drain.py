@@ -200,6 +200,16 @@ def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
     return api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
 
 
+def running_pods_in(api: KubernetesApi, namespace: str) -> list[dict[str, Any]]:
+    """Return the pods of a namespace that have a node, and are neither finished nor terminating."""
+    return [
+        pod
+        for pod in api.items(f"/api/v1/namespaces/{namespace}/pods")
+        if pod["spec"].get("nodeName")
+        and not (is_finished(pod) or pod["metadata"].get("deletionTimestamp"))
+    ]
+
+
 def pods_to_move(
     api: KubernetesApi,
     node: str,

@@ -107,6 +107,12 @@ class Place:
         return cls(labels={HOST: name, **labels}, taints=taints, is_planned=True)
 
     @property
+    def as_known(self) -> Self:
+        """This node without the assumption that a planned node has every label."""
+        labels = {"kubernetes.io/os": "linux", **self.labels}
+        return replace(self, labels=labels, is_planned=False)
+
+    @property
     def name(self) -> str:
         return self.labels.get(HOST, "")
 
@@ -175,14 +181,36 @@ def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 def selector_terms(pod: Pod) -> Terms:
     """Return the terms of a pod's `nodeSelector` combined with its required node affinity."""
     spec = pod.get("spec", {})
-    selector = [
-        {"key": key, "operator": "In", "values": [value]}
-        for key, value in (spec.get("nodeSelector") or {}).items()
-    ]
+    selector = _equalities(spec.get("nodeSelector"))
     affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
     required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
     terms = required.get("nodeSelectorTerms") or ([{}] if selector else [])
     return [{"matchExpressions": [*selector, *demands(term)]} for term in terms]
+
+
+def names_its_node(pod: Pod) -> bool:
+    """Return whether the pod was created with a `nodeName`. A binding has no field manager."""
+    managers = pod["metadata"].get("managedFields") or ()
+    return any("f:nodeName" in entry.get("fieldsV1", {}).get("f:spec", {}) for entry in managers)
+
+
+def avoids_replicas(pod: Pod) -> bool:
+    """Return whether a required anti-affinity keeps the pod off the nodes of its replicas."""
+    own = Place(labels=pod["metadata"].get("labels") or {})
+    anti_affinity = (pod["spec"].get("affinity") or {}).get("podAntiAffinity") or {}
+    return any(
+        term["topologyKey"] == HOST and own.suits([_label_term(term.get("labelSelector") or {})])
+        for term in anti_affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
+    )
+
+
+def _label_term(selector: Mapping[str, Any]) -> Mapping[str, Any]:
+    return {"matchExpressions": [*_equalities(selector.get("matchLabels")), *demands(selector)]}
+
+
+def _equalities(labels: Mapping[str, str] | None) -> list[Mapping[str, Any]]:
+    pairs = (labels or {}).items()
+    return [{"key": key, "operator": "In", "values": [value]} for key, value in pairs]
 
 
 def volume_terms(volume: Mapping[str, Any]) -> Terms:

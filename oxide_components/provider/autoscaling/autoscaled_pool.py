@@ -187,15 +187,15 @@ class AutoscaledNode(ClusterNode):
         with undo_on_failure(self.urn, self.name, self.put_back):
             self.cordon()
             self._keep("true")
+            # A pod may have put data on this node since the replacement of the pool's nodes began.
+            # Check on both sides of the drain: a `hostPath` shows only while its pod is here.
+            self._refuse_erasure()
             self.empty(hint="" if has_room else is_full)
             if has_room:
                 _wait_for_replacement(api, pool, owners, waited)
                 # Drain again: the scheduler may have placed a pod here before it saw the cordon.
                 self.empty()
-            # Check for local volumes again: a pod may have created one on this node since the
-            # replacement of the pool's nodes began.
-            if reason := placement(api, [self.name]).erased_reason():
-                raise LeftBehindError(reason)
+            self._refuse_erasure()
         self.remove()
         if pool.fallback_options:
             # The autoscaler counts a deleted server for another minute, and orders a fallback type
@@ -203,6 +203,10 @@ class AutoscaledNode(ClusterNode):
             autoscaler_groups.restart(api)
         if not has_room:
             _wait_for_replacement(api, pool, owners, waited)
+
+    def _refuse_erasure(self) -> None:
+        if reason := placement(self.api, [self.name]).erased_reason():
+            raise LeftBehindError(reason)
 
     def is_in_service(self) -> bool:
         node = self.api.node(self.name)

@@ -4,11 +4,12 @@ Keeps a change of the server type from locking local data away.
 A `nodeID` key is derived from the server's UUID, and it is unknown whether Hetzner keeps the UUID.
 """
 
-from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.errors import listed
 from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
+from .journal import Do
 from .rescheduling import Change, LeftBehindError, placement
 from .view import NodeView
 
@@ -18,13 +19,19 @@ def depends_on_uuid(config: str) -> bool:
 
 
 def refuse_type_change(api: KubernetesApi, node: NodeView, wanted: WantedNode) -> None:
-    """Raise if local data is at risk. A change back, or of a node that is down, may be a repair."""
-    config = node.config or ""
-    earlier_types = (node.recorded.first_type, node.recorded.server_type) if node.recorded else ()
-    is_change_back = any(wanted.accepts(name) for name in earlier_types if name)
-    if is_change_back or node.looks_down or not depends_on_uuid(config):
+    """Raise if local data is at risk, also if the node is down."""
+    recorded_config = node.recorded.config if node.recorded else None
+    config = node.config or recorded_config or wanted.config
+    if _is_change_back(node, wanted) or not depends_on_uuid(config):
         return
-    pod_placement = placement(api, [node.name], Change(config_of=lambda _: config))
+    try:
+        pod_placement = placement(api, [node.name], Change(config_of=lambda _: config))
+    except ApiUnavailableError:
+        # The new type may be what brings the API up, or what the first boot needs.
+        is_unborn = node.journal is not None and node.journal.action == Do.BOOTSTRAP
+        if is_unborn or (node.is_control_plane and node.looks_down):
+            return
+        raise
     if pod_placement.local_data:
         raise LeftBehindError(
             f"{node.name} stays {node.server_type}: the data of "
@@ -33,3 +40,11 @@ def refuse_type_change(api: KubernetesApi, node: NodeView, wanted: WantedNode) -
             f"{node.server_type}, and add a pool if you need the new type. Or copy the data "
             f"elsewhere, and run {pod_placement.release_commands()}"
         )
+
+
+def _is_change_back(node: NodeView, wanted: WantedNode) -> bool:
+    if node.recorded is None:
+        # A repair has no state. The journal shows that the last type change has not succeeded.
+        return node.journal is not None and node.journal.action == Do.CHANGE_TYPE
+    earlier_types = node.recorded.first_type, node.recorded.server_type
+    return any(wanted.accepts(name) for name in earlier_types if name)

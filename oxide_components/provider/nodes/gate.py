@@ -54,6 +54,8 @@ def refusal(cluster: ClusterView, node: NodeView, do: Do) -> Refusal | None:
     stops = do != Do.APPLY
     if node.is_down:
         return _vote_refusal(cluster, node) if stops or _risks_vote(node) else None
+    if node.separation_reason:
+        return Refusal("", node.separation_reason)
     check = _control_plane_refusal if node.is_control_plane else _worker_refusal
     if objection := check(cluster, node, stops=stops):
         return objection

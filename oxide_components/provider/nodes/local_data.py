@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.drain import running_pods_in
 from oxide_components.clients.kubernetes.objects import (
     KubeNode,
     claims_of,
@@ -57,12 +59,11 @@ class LocalDisk:
     def claims(
         self, pods: Sequence[Pod], volumes: Mapping[Claim, Any], others: Sequence[Place]
     ) -> Iterator[Claim]:
-        """Yield the PVCs whose data is on this disk and on no other node's."""
+        """Yield the PVCs whose data may be on this disk and on no other node's."""
         used = {claim for pod in pods for claim in claims_of(pod)}
         # Exclude ephemeral PVCs: Kubernetes deletes them together with their pods.
         ephemeral = {claim for pod in pods for claim in ephemeral_claims_of(pod)}
         for claim in sorted(volumes.keys() - ephemeral):
-            spec = volumes[claim]["spec"]
             terms = volume_terms(volumes[claim])
             # Look for the node's name in the volume's node affinity under any label key, because
             # CSI drivers for local disks use their own labels.
@@ -71,21 +72,45 @@ class LocalDisk:
                 for term in terms
                 for demand in demands(term)
             )
-            source = spec.get("local", spec.get("hostPath"))
+            path = _path_of(volumes[claim])
             is_reachable = self.place.suits(terms) if terms else claim in used
-            is_here = is_named or (source is not None and is_reachable)
-            if not is_here or any(place.suits(terms) for place in others):
-                continue
-            if not self._is_on_hetzner_volume((source or {}).get("path", "")):
+            is_here = is_named or (path is not None and is_reachable)
+            # A path is never replicated: each node that matches has a directory of its own.
+            is_replicated = path is None and any(place.suits(terms) for place in others)
+            if is_here and not (is_replicated or self._is_on_hetzner_volume(path or "")):
                 yield claim
+
+    def is_used_elsewhere(self, api: KubernetesApi, claim: Claim) -> bool:
+        """Return whether the PVC's pods all run on other nodes, and so have their data there."""
+        if not (self.node and self.node.is_ready):
+            # The pods may have moved away because this node is down.
+            return False
+        pods = running_pods_in(api, claim[0])
+        nodes = {pod["spec"]["nodeName"] for pod in pods if claim in claims_of(pod)}
+        return bool(nodes) and self.node.name not in nodes
 
     def host_paths(self, pods: Sequence[Pod]) -> Iterator[str]:
         """Describe each `hostPath` of these pods that is in a user volume on this disk."""
         for pod in pods:
             for volume in pod.get("spec", {}).get("volumes") or ():
                 path = volume.get("hostPath", {}).get("path", "")
-                if _USER_VOLUME.match(path) and not self._is_on_hetzner_volume(path):
+                if self._is_in_local_user_volume(path):
                     yield f"hostPath {path} of pod {qualified_name(pod)}"
+
+    def written_volumes(self, pod: Pod, volumes: Mapping[Claim, Any]) -> Iterator[str]:
+        """Describe each volume on this disk that the pod can write to."""
+        for volume in _writable_volumes(pod):
+            if self._is_in_local_user_volume(path := volume.get("hostPath", {}).get("path", "")):
+                yield f"hostPath {path}"
+            source = volume.get("persistentVolumeClaim", {})
+            claim = pod["metadata"]["namespace"], source.get("claimName", "")
+            if claim in volumes and not source.get("readOnly"):
+                path = _path_of(volumes[claim])
+                if path is not None and not self._is_on_hetzner_volume(path):
+                    yield f"PVC {'/'.join(claim)}"
+
+    def _is_in_local_user_volume(self, path: str) -> bool:
+        return bool(_USER_VOLUME.match(path)) and not self._is_on_hetzner_volume(path)
 
     def _is_on_hetzner_volume(self, path: str) -> bool:
         if not (mount := _USER_VOLUME.match(path)):
@@ -99,3 +124,20 @@ class LocalDisk:
     @cached_property
     def _documents(self) -> dict[str, Any]:
         return documents_by_name(self.config_of(self.node) if self.config_of and self.node else "")
+
+
+def _path_of(volume: Mapping[str, Any]) -> str | None:
+    """Return the directory of a `local` or `hostPath` PersistentVolume, and None for others."""
+    source = volume["spec"].get("local", volume["spec"].get("hostPath"))
+    return None if source is None else str(source.get("path", ""))
+
+
+def _writable_volumes(pod: Pod) -> list[Any]:
+    spec = pod.get("spec", {})
+    names = {
+        mount["name"]
+        for container in [*spec.get("initContainers", ()), *spec.get("containers", ())]
+        for mount in container.get("volumeMounts") or ()
+        if not mount.get("readOnly")
+    }
+    return [volume for volume in spec.get("volumes") or () if volume.get("name") in names]

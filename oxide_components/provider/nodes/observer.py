@@ -4,6 +4,7 @@ import time
 from collections.abc import Iterable, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
@@ -16,7 +17,7 @@ from oxide_components.provider.run_data.activity import Activity
 from oxide_components.provider.run_data.handovers import Handovers
 
 from . import gate, older_releases
-from .decision import needed_actions
+from .decision import announced_state, needed_actions
 from .extensions import with_extensions
 from .health import Health
 from .inputs import ChangeInputs, NodeInputs
@@ -25,7 +26,7 @@ from .local_data import config_reader
 from .rescheduling import Change, placement
 from .servers import Servers
 from .staying import staying_nodes
-from .steps import needs_system
+from .steps import is_spared, needs_system
 from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView, Power
 
 _CACHED_FOR = 60.0
@@ -241,10 +242,15 @@ class Observer:
                 pod_placement = placement(self._api, [node.name], Change(config_of=config_of))
                 node = replace(node, local_volumes=set(pod_placement.local_data))
             if do == Do.CORDON and not node.is_down:
-                change = Change(staying=staying_nodes(self._cluster))
+                config_of = config_reader(self._talosctl, self._cluster.control_planes, node.config)
+                change = Change(staying=staying_nodes(self._cluster), config_of=config_of)
                 view = self._with_unlisted_workers(view, change.staying)
                 pod_placement = placement(self._api, [node.name], change, comes_back=True)
                 node = replace(node, no_room_reason=pod_placement.not_now_reason())
+                # A new node has no data yet, and an erasure has its own check.
+                if node.wanted and not (node.is_new or gate.erases(node, do)):
+                    stays = partial(is_spared, node, announced_state(node))
+                    node = replace(node, separation_reason=pod_placement.separation_reason(stays))
         except ApiUnavailableError as error:
             node = replace(node, no_room_reason=str(error))
         view = _with(view, node)

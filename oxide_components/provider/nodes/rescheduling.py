@@ -7,7 +7,7 @@ checked separately, for all pods together.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from functools import partial
@@ -27,6 +27,7 @@ from oxide_components.clients.kubernetes.scheduling import (
     Place,
     Pod,
     Terms,
+    names_its_node,
     selector_terms,
     terms_text,
     volume_terms,
@@ -44,6 +45,7 @@ from oxide_components.errors import UntouchedError, listed
 from oxide_components.provider.addons.addon_guard import CSI_DRIVER
 
 from .local_data import Claim, ConfigReader, LocalDisk
+from .separation import Separation, separation_of, separation_reason
 
 PLACE_TIMEOUT = 60.0
 """
@@ -105,6 +107,8 @@ class Verdict:
 
     move: Move | None = None
     """The pod and the nodes that accept it, unless a node that does not exist yet may do so."""
+    targets: Sequence[Place] = ()
+    """The other nodes, existing or planned, on which the pod's replacement is known to fit."""
 
     def __str__(self) -> str:
         if self.answer is not Answer.NEVER or self.blocked_by:
@@ -127,14 +131,21 @@ class Placement:
     """
     erased_paths: Mapping[str, str] = field(default_factory=dict)
     """The same for `hostPath` volumes. Maps a description of each to the name of its node."""
+    movable_claims: Collection[Claim] = ()
+    """The PVCs whose pods can start on another node. A drain alone releases such a volume."""
+    separations: Sequence[Separation] = ()
+    """The pods that the drain before a restart would move away from their data."""
     unregistered: Collection[str] = ()
     """Names of the nodes that have no Node object, which `kubectl drain` rejects."""
+    not_ready: Collection[str] = ()
+    """Those of `nodes` that have a Node object, but are not Ready."""
     cordoned: Collection[str] = ()
     """Names of the other nodes that are Ready, but cordoned."""
     maybe_local: Sequence[str] = ()
     """
     Names of the other PVCs of CSI drivers that are not Hetzner's. Replicated storage such as
-    Longhorn keeps its data on the nodes' disks, and its volumes do not show on which.
+    Longhorn keeps its data on the nodes' disks, and its volumes do not show on which. Also the
+    local PVCs that match these nodes, but are in use on others.
     """
     claims: Sequence[str] = ()
     """
@@ -283,13 +294,23 @@ class Placement:
             f"or copy the data elsewhere. To discard it, run {self.release_commands()}"
         )
 
+    def separation_reason(self, stays: Callable[[Pod], bool] = lambda _pod: False) -> str | None:
+        """Return an error message if the drain would move a pod away from its data, else None."""
+        if not (moved := [each for each in self.separations if not stays(each.pod)]):
+            return None
+        return separation_reason(listed(self.nodes), moved)
+
     def release_commands(self) -> str:
         """Return the commands after which the nodes have no local data."""
         nodes = sorted({*self.local_data.values()})
         steps = []
-        if registered := [node for node in nodes if node not in self.unregistered]:
-            steps.append(self._drain_command(registered))
-        if deletions := [f"`kubectl -n {space} delete pvc {name}`" for space, name in self.erased]:
+        if ready := [node for node in nodes if node not in {*self.unregistered, *self.not_ready}]:
+            steps.append(self._drain_command(ready))
+        # Without a kubelet, pods end only with their Node object.
+        if down := [node for node in nodes if node in self.not_ready]:
+            steps.append(f"`kubectl delete node {' '.join(down)}`")
+        claims = [claim for claim in self.erased if claim not in self.movable_claims]
+        if deletions := [f"`kubectl -n {space} delete pvc {name}`" for space, name in claims]:
             steps.append(listed(deletions))
         return ", then ".join(steps)
 
@@ -383,19 +404,29 @@ def placement(
     volumes = _bound_volumes(api)
     affinity = {claim: terms for claim in volumes if (terms := volume_terms(volumes[claim]))}
 
+    not_ready = {name for name in gone if name in nodes and not nodes[name].is_ready}
     verdicts = []
     lone_pods = []
     erased: dict[Claim, str] = {}
     erased_paths: dict[str, str] = {}
+    used_elsewhere: set[Claim] = set()
+    movable_claims: set[Claim] = set()
+    separations = []
     refused: set[Claim] = set()
     for name, place in gone.items():
         pods = pods_on(api, name)
         moving = [*filter(_has_to_move, pods)]
+        disk = LocalDisk(place=place, node=nodes.get(name), config_of=change.config_of)
         if not comes_back:
-            disk = LocalDisk(place=place, node=nodes.get(name), config_of=change.config_of)
-            erased |= dict.fromkeys(disk.claims(pods, volumes, existing), name)
+            local = [*disk.claims(pods, volumes, existing)]
+            shared = [claim for claim in local if _suits_any(existing, affinity.get(claim, ()))]
+            elsewhere = {claim for claim in shared if disk.is_used_elsewhere(api, claim)}
+            erased |= {claim: name for claim in local if claim not in elsewhere}
+            used_elsewhere |= elsewhere
             # The pod of a DaemonSet, such as a log collector, keeps only data about its node.
-            erased_paths |= dict.fromkeys(disk.host_paths(moving), name)
+            # The pods of a node that is down soon count as terminating, but their data is there.
+            writers = [*filter(is_evictable, pods)] if name in not_ready else moving
+            erased_paths |= dict.fromkeys(disk.host_paths(writers), name)
         for pod in moving:
             verdict = _verdict(name, pod, affinity, others, scalable, growing)
             if not has_controller(pod):
@@ -409,6 +440,9 @@ def placement(
                 # bring them back.
                 verdict = replace(verdict, answer=Answer.NEVER, stays=True)
             verdicts.append(verdict)
+            movable_claims |= claims_of(pod) if verdict.targets else set()
+            targets = verdict.targets if comes_back and not _is_broken(nodes.get(name)) else ()
+            separations.append(separation_of(api, pod, disk, volumes, targets))
             refused |= claims_of(pod) if verdict.needs else set()
     has_other_workers = any(map(_is_fixed_worker, existing))
     removes_last_workers = any(map(_is_fixed_worker, gone.values())) and not has_other_workers
@@ -418,19 +452,23 @@ def placement(
         lone_pods=lone_pods,
         erased=erased,
         erased_paths=erased_paths,
+        movable_claims=movable_claims,
+        separations=[*filter(None, separations)],
         unregistered=gone.keys() - nodes.keys(),
+        not_ready=not_ready,
         cordoned={place.name for place in existing if place.needs_uncordon},
         maybe_local=[
             "/".join(claim)
             for claim in sorted(volumes.keys() - erased.keys())
-            if volumes[claim]["spec"].get("csi", {}).get("driver") not in (None, CSI_DRIVER)
+            if claim in used_elsewhere
+            or volumes[claim]["spec"].get("csi", {}).get("driver") not in (None, CSI_DRIVER)
         ],
         claims=[
             "/".join(claim)
             for claim, terms in sorted(affinity.items())
             if claim not in {*refused, *erased}
-            and any(place.suits(terms) for place in gone.values())
-            and not any(place.suits(terms) for place in [*others, *scalable])
+            and _suits_any(gone.values(), terms)
+            and not _suits_any([*others, *scalable], terms)
         ],
         has_other_workers=has_other_workers,
         nodes=[*gone],
@@ -517,8 +555,14 @@ def _verdict(
     fits = partial(_fits, constraints)
     tolerated = [place for place in others if place.is_tolerated_by(pod)]
     move = _move(pod, [place for place in [*tolerated, *growing] if fits(place)])
+    targets = [place for place in [*tolerated, *growing] if fits(place.as_known)]
     verdict = Verdict(
-        pod=qualified_name(pod), node=node, answer=Answer.YES, stays=not tolerated, move=move
+        pod=qualified_name(pod),
+        node=node,
+        answer=Answer.YES,
+        stays=not tolerated,
+        move=move,
+        targets=() if names_its_node(pod) else targets,
     )
     problems = [(place.name, place.problem_for(pod)) for place in tolerated if fits(place)]
     if problems and all(problem for _, problem in problems):
@@ -550,6 +594,10 @@ def _constraints(pod: Pod, affinity: Mapping[Claim, Terms]) -> list[tuple[str, T
 
 def _fits(constraints: Iterable[tuple[str, Terms]], place: Place) -> bool:
     return all(place.suits(terms) for _, terms in constraints)
+
+
+def _suits_any(places: Iterable[Place], terms: Terms) -> bool:
+    return any(place.suits(terms) for place in places)
 
 
 def _move(pod: Pod, places: Sequence[Place]) -> Move | None:

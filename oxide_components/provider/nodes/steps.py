@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from oxide_components.clients.kubernetes.scheduling import Taint
+from oxide_components.clients.kubernetes.scheduling import Pod, Taint
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.formats.newer_documents import unreadable_parts
 from oxide_components.provider.machine_config.config_diff import changed_keys
@@ -13,7 +13,7 @@ from . import taints
 from .config_keys import keys_for_reboot
 from .extensions import desired_schematic
 from .journal import Do
-from .view import RESTARTS, NodeView, Power
+from .view import RESTARTS, Goal, NodeView, Power
 
 TAKE_OUT: Final = (Do.PREPARE, Do.CORDON, Do.DRAIN)
 
@@ -64,6 +64,14 @@ def config_changes(node: NodeView, wanted: WantedNode) -> list[str]:
     if not node.config or not wanted.config or node.config == wanted.config:
         return []
     return changed_keys(node.config, for_running_node(node.config, wanted.config))
+
+
+def is_spared(node: NodeView, wanted: WantedNode, pod: Pod) -> bool:
+    """Return whether a pod keeps running, because the node only gets taints that it tolerates."""
+    if node.goal == Goal.NEW_ADDRESS or restarts(steps(node, wanted)):
+        return False
+    new_taints = new_evicting_taints(node, wanted)
+    return bool(new_taints) and taints.survives(pod, new_taints)
 
 
 def new_evicting_taints(node: NodeView, wanted: WantedNode) -> list[Taint]:

@@ -106,6 +106,8 @@ class NodeView:
     local_volumes: Set[str] | None = None
     no_room_reason: str | None = None
     """Set if a pod of this node fits only on nodes that are unavailable now."""
+    separation_reason: str | None = None
+    """Set if a drain would move a pod away from its data on this node's disk."""
     kubernetes_error: str | None = None
     """Set if the Kubernetes API did not answer."""
 

@@ -6,6 +6,7 @@ The tests build on each other.
 
 import json
 import re
+import shlex
 from collections.abc import Callable
 from itertools import pairwise
 
@@ -13,7 +14,7 @@ import pytest
 
 from lab.api import clear_faults, plan_fault
 from oxide_components.common.formats import go_yaml
-from tests.lab.helpers import node_events
+from tests.lab.helpers import host_paths, node_events
 from tests.lab.helpers.availability import monitor_availability, run_application
 from tests.lab.helpers.node_lab import STEP_TIMEOUT, eventually
 from tests.lab.helpers.pod_readiness import assert_ready_is_restored
@@ -78,6 +79,25 @@ def test_the_plan_warns_of_a_blocking_pdb_and_a_pod_without_a_controller(stack: 
     stack.kubectl("delete", "deployment/strict", "pdb/strict", "pod/alone")
 
 
+def test_only_a_pod_that_would_leave_its_data_stops_the_reboots(stack: Stack) -> None:
+    """The pods stay during the reboots of the next test."""
+    node = host_paths.run_pods(stack)
+
+    preview = stack.run("preview")
+    plan = run_shell(stack.lab, stack.project, "bin/oxide plan")
+
+    assert preview.code != 0
+    assert plan.returncode != 0
+    for text in (preview.text, plan.stdout):
+        refusals = re.findall(r"(\S+) cannot be drained: (.*?) would", " ".join(text.split()))
+        ((name, pods),) = set(refusals)
+        assert name == node
+        assert re.fullmatch(r"pod disks/writer-\S+ \(hostPath /var/mnt/data\)", pods)
+    (fix,) = set(re.findall(r"`kubectl (-n disks patch .*?)`", preview.text))
+    stack.kubectl(*shlex.split(fix))
+    assert host_paths.node_of_writer(stack) == node
+
+
 def test_nodes_reboot_one_at_a_time_within_the_pdb(
     stack: Stack,
 ) -> None:
@@ -86,6 +106,7 @@ def test_nodes_reboot_one_at_a_time_within_the_pdb(
     )
     stack.kubectl("wait", "pod/lone", "--for=condition=Ready", "--timeout=60s")
     lone = stack.kubectl("get", "pod/lone", "-o", "jsonpath={.metadata.uid}")
+    node_with_data = host_paths.node_of_writer(stack)
     before = node_events.last_order(stack.lab)
     # The API is down while the only control plane reboots.
     with monitor_availability(stack, BUDGET, max_outage=STEP_TIMEOUT) as availability:
@@ -106,6 +127,8 @@ def test_nodes_reboot_one_at_a_time_within_the_pdb(
     shown = "jsonpath={.metadata.uid} {.status.phase}"
     assert stack.kubectl("get", "pod/lone", "-o", shown) == f"{lone} Succeeded"
     assert "default/lone will be lost in the restart" in re.sub(r"\s+", " ", run.text)
+    assert host_paths.node_of_writer(stack) == node_with_data
+    stack.kubectl("-n", "disks", "delete", "deployments,daemonsets,pods", "--all")
 
 
 def test_labels_and_taints_of_one_pool_reach_its_nodes_and_no_others(stack: Stack) -> None:

@@ -14,6 +14,7 @@ from typing import Final
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.errors import OxideError
+from oxide_components.provider.nodes import disk_key
 from oxide_components.provider.nodes.decision import Action, announced_state
 from oxide_components.provider.nodes.journal import Do
 from oxide_components.provider.nodes.observer import Turn
@@ -126,7 +127,10 @@ def _reboot(node: ManagedNode) -> None:
 
 def _change_type(node: ManagedNode) -> None:
     server = server_type.checked(node)
-    if node.view.power != Power.OFF:
+    if node.view.power == Power.OFF:
+        # A server that is off has no step `PREPARE`.
+        disk_key.refuse_type_change(node.api, node.view, node.wanted)
+    else:
         machine_config.stage(node)
         server_type.shut_down(node, server)
     server_type.change_and_start(node, server)

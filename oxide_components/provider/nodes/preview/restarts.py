@@ -1,15 +1,16 @@
 """Preview checks and warnings for a node that will be repaired or restarted."""
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.inputs import ChangeInputs, NodeInputs
-from oxide_components.provider.nodes.rescheduling import Answer, Change, placement
+from oxide_components.provider.nodes.rescheduling import Answer, Change, LeftBehindError, placement
 from oxide_components.provider.nodes.servers import Servers
 from oxide_components.provider.nodes.staying import are_staying_known, staying_nodes
 from oxide_components.provider.nodes.user_conditions import warn_of_conditions
@@ -72,11 +73,12 @@ def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode],
     }
 
 
-def preview_restart(node: NodeInputs) -> None:
+def preview_restart(node: NodeInputs, config: str, stays: Callable[[Pod], bool]) -> None:
     """
     Warn of pods that fit only on nodes that are unavailable now.
 
     Raise if a user has skipped or cordoned these nodes, because no update returns them to service.
+    Also raise if a pod would move away from its data, unless it `stays`.
     """
     outages = Outages.of(node)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or outages.is_kubernetes_silent:
@@ -85,16 +87,17 @@ def preview_restart(node: NodeInputs) -> None:
     staying = staying_nodes(node) if are_staying_known(node) else ()
     try:
         api = KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT)
-        change = Change(staying=staying)
+        change = Change(staying=staying, config_of=lambda _: config)
         pod_placement = placement(api, [node.node_name], change, comes_back=True, is_forecast=True)
         warn_of_conditions(api, node)
-        if not (reason := pod_placement.not_now_reason()):
-            return
-        others = {other.name: other for other in api.list_nodes()}
+        reason = pod_placement.not_now_reason()
+        others = {other.name: other for other in api.list_nodes()} if reason else {}
     except OxideError:
         # Skip the check. The update repeats it before it cordons the node.
         outages.is_kubernetes_silent = True
         return
+    if separation := pod_placement.separation_reason(stays):
+        raise LeftBehindError(separation)
     withheld = {*node.skip_nodes}
     withheld |= {
         name

@@ -9,6 +9,7 @@ import pulumi
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.common.facts.nodes import recreation_command
@@ -42,7 +43,7 @@ from oxide_components.provider.nodes.preview.removals import quick_placement
 from oxide_components.provider.nodes.preview.restarts import announce_repairs, preview_restart
 from oxide_components.provider.nodes.rescheduling import Change, LeftBehindError
 from oxide_components.provider.nodes.servers import Servers
-from oxide_components.provider.nodes.steps import config_changes, needs_type
+from oxide_components.provider.nodes.steps import config_changes, is_spared, needs_type
 from oxide_components.provider.nodes.view import NodeView
 from oxide_components.provider.run_data.deletion_blocks import require_removed
 from oxide_components.provider.run_data.handovers import Handovers
@@ -91,6 +92,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
         if news.kubeconfig and olds.server_id == news.server_id and not news.is_skipped:
             _warn_if_gone(news)
             _refuse(olds, news, has_changes=bool(changes or olds.pending))
+        plans_drain = any(change.effect.takes_out for change in changes)
         if olds.pending:
             changes += _resumption({change.effect for change in changes})
         touches_node = any(change.effect != Effect.WAITING for change in changes)
@@ -108,7 +110,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             return effect != Effect.WAITING or needs_record
         _announce(news, description, effect)
         if touches_node and effect != Effect.CREATED:
-            _preview_effects(news, effect)
+            _preview_effects(olds, news, effect, plans_drain=plans_drain)
             _refuse_locked_data(olds, news)
         return True
 
@@ -216,7 +218,9 @@ def _announce(news: NodeProps, description: str, effect: Effect) -> None:
         announce(news.urn, description, effect)
 
 
-def _preview_effects(props: NodeProps, effect: Effect) -> None:
+def _preview_effects(
+    olds: NodeProps, props: NodeProps, effect: Effect, *, plans_drain: bool
+) -> None:
     if not (props.kubeconfig and is_known(props.cluster_name)):
         return
     handovers = Handovers.of(props)
@@ -230,19 +234,26 @@ def _preview_effects(props: NodeProps, effect: Effect) -> None:
     peers -= handovers.without_server() or set()
     announce_repairs(props, {props.node_name, *peers})
     health = handovers.previewed_health(props.node_name)
-    if effect.takes_out and (health is None or not health.looks_down):
-        preview_restart(props)
+    if not effect.takes_out or (health and health.looks_down):
+        return
+
+    def stays(pod: Pod) -> bool:
+        # Only the update knows whether an unfinished change still needs a drain.
+        if not plans_drain:
+            return True
+        return effect == Effect.DRAINED and is_spared(olds.view, props.wanted, pod)
+
+    preview_restart(props, olds.reached.config, stays)
 
 
 def _refuse_locked_data(olds: NodeProps, news: NodeProps) -> None:
-    """Reject a risky type change of a node that is known to be up. Its turn checks again."""
+    """Reject a risky type change. The node's turn checks again."""
     if not (needs_type(olds.view, news.wanted) and disk_key.depends_on_uuid(olds.reached.config)):
         return
     values = news.cluster_name, news.kubeconfig, news.server_type
     if not (news.is_from_program and all(map(is_known, values))):
         return
-    health = Handovers.of(news).previewed_health(news.node_name)
-    if health is None or health.looks_down:
+    if Handovers.of(news).previewed_health(news.node_name) is None:
         return
     # Ask the node: the state also has an encryption that takes effect only on a new disk.
     observed = replace(_observe(news), recorded=olds.view)

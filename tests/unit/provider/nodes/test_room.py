@@ -452,6 +452,9 @@ def test_a_node_that_is_down_is_removed_without_room(new_cluster):
 
     _remove(cluster)
 
+    assert cluster.api.node("2").is_cordoned
+    assert "2" not in _nodes(cluster, "shop")
+
 
 @pytest.mark.parametrize(
     ("app", "part", "values"),

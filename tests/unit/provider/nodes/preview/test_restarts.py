@@ -16,7 +16,9 @@ def _warnings(monkeypatch, other):
     monkeypatch.setattr(restarts, "KubernetesApi", lambda *_: Api([pod_object()], [other]))
     monkeypatch.setattr(restarts, "log_warning", lambda _urn, text: warnings.append(text))
     names = {"cluster_name": "demo", "node_name": OLD, "role": "worker", "pool": "db"}
-    restarts.preview_restart(NodeInputs(**names, kubeconfig="known", run=Run()))
+    restarts.preview_restart(
+        NodeInputs(**names, kubeconfig="known", run=Run()), "", lambda _pod: False
+    )
     return warnings
 
 
