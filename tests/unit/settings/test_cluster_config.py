@@ -98,7 +98,7 @@ def test_a_pools_generation_defaults_to_one() -> None:
         rollout__workersGeneration=2,
         workerPools=[
             pool(name="a"),
-            {"name": "n", "count": 0, "generation": None},
+            {"name": "n", "count": 0},
             pool(name="b-g2", generation=3),
         ],
     )
