@@ -15,7 +15,7 @@ from oxide_components.config_commands import inside, set_command
 from oxide_components.errors import ATTENTION, MAPPING_WITH_KEYS, ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import SECRET_TEXT, show
 from oxide_components.settings.mode_selection import ModeSelection
-from oxide_components.settings.policy import unless_recorded
+from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (
     Setting,
@@ -209,7 +209,7 @@ class Reader(Report):
             default = setting.default or "[]"
             reason = f"is empty, and its default {default} can remove nodes"
             fix = f"set the value that the cluster should have, or write {default} if you mean that"
-            self.add(unless_recorded(Problem(path, show(value), reason, fix)))
+            self.add(unless_recorded(Problem(path, show(value), reason, fix), VALUE_NEED_2))
 
     def _read(self, path: str, value: Any, setting: Setting) -> Any:
         """Coerce a value to the structure of its setting, and parse its parts recursively."""

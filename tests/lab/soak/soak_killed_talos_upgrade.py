@@ -73,6 +73,8 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     stack = new_stack(
         "cut", controlPlanes=control_planes, workers=workers, rollout__nodeTimeout="300"
     )
+    # Talos 1.13 cannot read these defaults.
+    stack.set_all({"talos.workloadIsolation": False, "talos.filesystemTrim": False})
     stack.up()
     return stack
 
