@@ -124,6 +124,8 @@ def untouched_nodes(
     assert events == []
     moved = {f"oxide:index:NodeConfig.inputs.{name}" for name in MOVED_TO_NODE}
     moved.add("oxide:index:Repairs")
+    # Only the creation has this input. The output stays.
+    moved.add("oxide:index:ExistingClasses.inputs.deleting")
     moved.add("oxide:index:NodeConfig.inputs.has_default_schematic")
     moved |= {f"oxide:index:CloudCleanup.{part}.is_protected" for part in ("inputs", "outputs")}
     assert set(incompatible_properties(recorded, shape_of_state(stack.state(plain=True)))) <= moved

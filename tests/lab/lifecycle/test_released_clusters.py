@@ -36,6 +36,8 @@ from tests.support.soak import SOAK, only_in_soak
 
 BEFORE_SAFE_DEFAULTS = "0.14.0"
 BEFORE_ENCRYPTED_DEFAULT = "0.15.0"
+WITH_DEPENDENT_COMPONENTS = ("0.1.0", "0.2.0", "0.3.0")
+"""Pulumi cannot skip their components, so `--target` needs one full update first."""
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 ADDRESS = "127.200.0.1/32"
 OWN_PROVIDER = """
@@ -68,7 +70,8 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     use_checkout(stack.project)
     assert stack.reported_releases() == []
     with untouched_nodes(stack, version, is_encrypted=True):
-        _repair_lockout(stack)
+        if version not in WITH_DEPENDENT_COMPONENTS:
+            _repair_lockout(stack)
         planned = stack.planned()
         stack.up()
 
@@ -117,7 +120,7 @@ def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new
     if not is_encrypted:
         old.unset("addons.csi.encryptedStorageClass")
     old.up()
-    old.apply(*database("data"))
+    old.apply(*database("plain"))
     if is_encrypted:
         deploy_web(old, balancer=False)
     eventually("the volumes", lambda: len(objects(old, "pv")) == 1 + is_encrypted)

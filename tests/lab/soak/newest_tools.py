@@ -60,11 +60,8 @@ def test_oxide_new_creates_a_project(
     terminal: Terminal, lab: Lab, repository: tuple[Path, str]
 ) -> None:
     _, url = repository
-    answers = quick_start.answers(lab)
-    # Hetzner lists the default type as available.
-    del answers[r"Fallback type.*\): "]
 
-    screen = terminal.run(quick_start.new_from(f"git+{url}"), answers)
+    screen = terminal.run(quick_start.new_from(f"git+{url}"), quick_start.answers(lab))
     terminal.run("uv lock --upgrade && pulumi install")
 
     assert "The project is ready" in screen

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.lab.helpers.addons import save_passphrase
 from tests.lab.helpers.applications import (
     OPTIONS,
     OWN_PROVIDER,
@@ -415,6 +416,7 @@ def test_a_dead_cluster_is_destroyed(stack):
     for index in (1, 2, 3):
         _server(stack, index).power_off().wait_until_finished()
 
+    save_passphrase(stack)
     stack.ok("destroy", "--yes")
 
     assert stack.cloud_objects() == {}
@@ -513,6 +515,7 @@ def test_a_new_stack_adopts_the_objects_of_a_snapshot(single, new_stack):
     assert deployed_texts(heir) == ["first"] * 3
 
     (cluster,) = (entry for entry in heir.resources() if entry["type"] == "oxide:index:Cluster")
+    save_passphrase(heir)
     heir.ok("destroy", "--yes", "--target", cluster["urn"], "--target-dependents")
     assert heir.cloud_objects() == {}
     assert _volume(heir, "kept")
