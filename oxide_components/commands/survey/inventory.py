@@ -156,6 +156,12 @@ class StateInventory:
         self.claims = self._by_uid("kubernetes:core/v1:PersistentVolumeClaim")
         self.services = self._by_uid("kubernetes:core/v1:Service")
         self.stateful_sets = self._outputs("kubernetes:apps/v1:StatefulSet")
+        self.claims_at_restore: dict[str, Manifest] = {
+            uid: excerpt
+            for gate in cluster.results("ApiGate")
+            for uid, excerpt in (gate.get("claims_at_restore") or {}).items()
+        }
+        """Excerpts of the PVCs and StatefulSets that the state had at a restore, by UID."""
         self.pvs: dict[str, Manifest] = {
             pv["spec"]["csi"]["volumeHandle"]: pv
             for pv in self._outputs("kubernetes:core/v1:PersistentVolume")

@@ -24,7 +24,7 @@ def claim_uid(volume: BoundVolume) -> str:
 
 def claim_name(comparison: Comparison, volume: BoundVolume) -> str | None:
     """Return the PVC's `namespace/name`, or None if the label may have only the end of the name."""
-    if name := value_at(comparison.state.claims.get(claim_uid(volume)), "metadata.name"):
+    if name := value_at(_original_claim(comparison, volume), "metadata.name"):
         return f"{volume.labels['pvc-namespace']}/{name}"
     label = labelled_claim(volume)
     if len(volume.labels["pvc-name"]) < SHORTEST_SHORTENED:
@@ -49,12 +49,17 @@ def claim_spec(comparison: Comparison, volume: BoundVolume, claim: str) -> Manif
     templates = [template for name, template in _templates(comparison) if name == stem]
     siblings = [entry for name, entry in claims.items() if _is_sibling(name, claim)]
     sources = [
-        comparison.state.claims.get(claim_uid(volume)),
+        _original_claim(comparison, volume),
         claims[claim] if is_later else None,
         *([*templates, *siblings] if stem != claim else ()),
     ]
     specs = [source.get("spec") or {} for source in sources if source]
     return next((spec for spec in specs if spec.get("storageClassName")), specs[0] if specs else {})
+
+
+def _original_claim(comparison: Comparison, volume: BoundVolume) -> Manifest | None:
+    uid = claim_uid(volume)
+    return comparison.state.claims.get(uid) or comparison.state.claims_at_restore.get(uid)
 
 
 def _is_sibling(name: str, claim: str) -> bool:
@@ -66,10 +71,13 @@ def _is_sibling(name: str, claim: str) -> bool:
 
 def _templates(comparison: Comparison) -> Iterator[tuple[str, Manifest]]:
     """Yield each claim template of a StatefulSet, with the name of its PVCs before the ordinal."""
-    for stateful_set in (*comparison.state.stateful_sets, *comparison.kubernetes.stateful_sets):
-        namespace, _, name = qualified_name(stateful_set).partition("/")
+    state = comparison.state
+    existing = (*state.stateful_sets, *comparison.kubernetes.stateful_sets)
+    for stateful_set in (*existing, *state.claims_at_restore.values()):
+        namespace = value_at(stateful_set, "metadata.namespace")
+        name = value_at(stateful_set, "metadata.name")
         for template in list_at(stateful_set, "spec.volumeClaimTemplates"):
-            yield f"{namespace}/{template['metadata']['name']}-{name}", template
+            yield f"{namespace}/{value_at(template, 'metadata.name')}-{name}", template
 
 
 def _as_labelled(claim: str) -> str:

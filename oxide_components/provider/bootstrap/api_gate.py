@@ -28,6 +28,7 @@ from oxide_components.provider.nodes.connection import missing_images_advice
 from oxide_components.provider.nodes.polling import no_server_reason, wait_for
 
 from .api_gate_props import ApiGateProps
+from .declared_claims import declared_claims
 from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_selection
 from .lost_objects import lost_objects
 from .restore_label import last_restore, restore_number
@@ -119,8 +120,12 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
 
 
 def _with_history(olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
+    claims = dict(olds.claims_at_restore or {})
+    if news.restore_from:
+        claims.update(declared_claims(news.urn))
     return replace(
         news,
+        claims_at_restore=claims or None,
         incomplete_releases=olds.incomplete_releases,
         restores=olds.restores,
         refreshed_restores=olds.refreshed_restores,

@@ -1,6 +1,7 @@
 """The state of `ApiGate`."""
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.common.facts.nodes import Endpoint
@@ -36,6 +37,8 @@ class ApiGateProps(Properties):
     """See `KnowsReleases`. It lags, because pods roll out only after the workers' reboot."""
     has_unsettled_restore: bool | None = None
     """Whether a refresh found `lost_objects`. It has dropped their PVCs and Services as well."""
+    claims_at_restore: Mapping[str, Mapping[str, Any]] | None = None
+    """See `declared_claims`. Entries stay, because a volume can be reconnected much later."""
 
     @property
     def id(self) -> str:

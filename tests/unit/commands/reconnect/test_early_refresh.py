@@ -11,8 +11,10 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.components.guards import unsettled_restore
 from oxide_components.components.guards.unsettled_restore import unless_unsettled
+from oxide_components.provider.bootstrap import declared_claims
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from tests.support.fakes.kubernetes.shop import FIRST, NAME, SECOND
+from oxide_components.provider.teardown.stack_objects import StackState
+from tests.support.fakes.kubernetes.shop import FIRST, NAME, PVS, SECOND
 from tests.support.fakes.pulumi.dict_life_cycle import this_run
 from tests.support.fakes.pulumi.engine import Engine, FailedError
 
@@ -26,6 +28,9 @@ class Updates:
         self._inputs = {"cluster_name": "demo", "kubeconfig": demo.outputs["kubeconfig"]}
         self.gate = Engine(ApiGate)
         self.gate.up(self._inputs)
+
+    def restore(self):
+        self.gate.up({**self._inputs, "restore_from": "etcd.db"})
 
     def refusal(self, *, refresh=True):
         if refresh:
@@ -71,6 +76,31 @@ def test_a_volume_that_reconnect_has_left_keeps_the_stop(
 
     assert reconnect("--after-restore", *arguments, typed=typed).code == 1
     assert STOP in updates.refusal()
+
+
+@pytest.mark.parametrize("kind", ["core/v1:PersistentVolumeClaim", "apps/v1:StatefulSet"])
+def test_reconnect_needs_no_answer_after_a_refresh_has_dropped_the_pvc(
+    demo, shop, updates, reconnect, monkeypatch, kind
+):
+    spec = {"storageClassName": "encrypted", "volumeMode": {"ciphertext": "v1:abc"}}
+    metadata = {"uid": "old", "namespace": "shop", "name": "data-db-0"}
+    if kind.endswith("StatefulSet"):
+        spec = {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": spec}]}
+        metadata |= {"uid": "set", "name": "db"}
+    state = [{"type": f"kubernetes:{kind}", "outputs": {"metadata": metadata, "spec": spec}}]
+    monkeypatch.setattr(declared_claims, "read_stack_state", lambda _: StackState(state))
+    shop.volume(**{"pvc-name": "data-db-0"})
+    updates.restore()
+    state.clear()
+    # The setting can be left over for a later update.
+    updates.restore()
+    assert STOP in updates.refusal()
+    demo.record("ApiGate", "gate", claims_at_restore=updates.gate.outputs["claims_at_restore"])
+
+    assert reconnect("--after-restore", "--yes").code == 0
+
+    assert demo.kubernetes.named(PVS)["pvc-old"]["spec"]["storageClassName"] == "encrypted"
+    assert updates.refusal() == ""
 
 
 def test_a_volume_that_is_given_up_ends_the_stop(shop, updates):
