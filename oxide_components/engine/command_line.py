@@ -42,6 +42,7 @@ class EngineCommand:
     """A preview counts as an update. If this is unknown, the other fields mean nothing."""
     executable: str = ""
     stack: str | None = None
+    config_file: str | None = None
     targets: Sequence[str] = ()
     excludes: Sequence[str] = ()
     replacements: Sequence[str] = ()
@@ -54,6 +55,11 @@ class EngineCommand:
     ignores_protection: bool = False
     may_use_plan: bool = True
     """With an update plan, Pulumi fails an update whose outputs differ from its preview's."""
+
+    @property
+    def config_options(self) -> list[str]:
+        """The options with which another command uses the same settings."""
+        return ["--config-file", self.config_file] if self.config_file else []
 
     def replaces(self, urn: str) -> bool:
         return matches_urn(self.replacements, urn)
@@ -74,11 +80,13 @@ def parse_command(words: Sequence[str]) -> EngineCommand:
     if arguments.subcommand not in _OPERATIONS:
         return EngineCommand()
     stacks = arguments.values("stack")
+    config_files = arguments.values("config-file")
     plans = arguments.values("plan") + arguments.values("save-plan")
     return EngineCommand(
         operation=_OPERATIONS[arguments.subcommand],
         executable=words[0],
         stack=stacks[-1] if stacks else None,
+        config_file=config_files[-1] if config_files else None,
         targets=arguments.values("target"),
         excludes=arguments.values("exclude"),
         replacements=arguments.values("replace") + arguments.values("target-replace"),

@@ -28,7 +28,7 @@ def deletion_scope(command: EngineCommand, resources: Sequence[StateResource]) -
         # Only the program knows what an update keeps.
         return DeletionScope(everything)
     if command.targets:
-        return DeletionScope(_with_dependents(command.targets, resources), is_certain=True)
+        return DeletionScope(with_dependents(command.targets, resources), is_certain=True)
     excluded = {
         resource["urn"]
         for resource in resources
@@ -55,7 +55,7 @@ def with_dependencies(urns: Iterable[str], resources: Sequence[StateResource]) -
     return closure
 
 
-def _with_dependents(targets: Sequence[str], resources: Sequence[StateResource]) -> frozenset[str]:
+def with_dependents(targets: Sequence[str], resources: Sequence[StateResource]) -> frozenset[str]:
     """
     Add the resources that depend on the targets.
 
@@ -68,9 +68,13 @@ def _with_dependents(targets: Sequence[str], resources: Sequence[StateResource])
     return frozenset(urns)
 
 
+def provider_of(resource: StateResource) -> str:
+    """Return the URN of the resource's provider, or "" if it has none."""
+    return str(resource.get("provider", "")).rpartition("::")[0]
+
+
 def _dependencies(resource: StateResource) -> set[str]:
-    provider = resource.get("provider", "").rpartition("::")[0]
-    urns = [provider, resource.get("parent"), resource.get("deletedWith")]
+    urns = [provider_of(resource), resource.get("parent"), resource.get("deletedWith")]
     urns += resource.get("dependencies") or ()
     for of_property in (resource.get("propertyDependencies") or {}).values():
         urns += of_property or ()

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.errors import Form
 
 
 @dataclass
@@ -21,6 +22,8 @@ class Run:
     """
     is_protected: bool = False
     """Whether the provider's cluster has the setting `deletionProtection`."""
+    form: Form = "stack"
+    """How the program gives the cluster its settings."""
     _instances: dict[tuple[type, str], Any] = field(default_factory=dict, repr=False)
 
     def shared[T](self, kind: type[T], cluster: str = "") -> T:

@@ -147,10 +147,10 @@ class Servicer(ProviderServicer):
         # the provider from the state.
         if problem := downgrade_problem(values.get(RECORDED) or "", self._version):
             await context.abort(grpc.StatusCode.FAILED_PRECONDITION, problem)
-        self._run = Run(
-            account=configured_account(values), is_protected=bool(values.get(PROTECTED))
-        )
         form: Form = values.get(FORM) or "stack"
+        self._run = Run(
+            account=configured_account(values), is_protected=bool(values.get(PROTECTED)), form=form
+        )
         self._worded = partial(worded, form=form)
         word_with(self._worded)
         if self._run.is_protected:

@@ -21,6 +21,7 @@ from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.teardown.kept_volumes import (
     deletes_volumes,
+    deletion_advice,
     kept_volumes,
     passphrase_refusal,
 )
@@ -100,7 +101,9 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
             delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
             kept = kept_volumes(volumes, delete_volumes=delete_volumes)
         if refusal := passphrase_refusal(kept, cluster, state):
-            raise OxideError(f"{refusal}, then run the same command again")
+            if not props.run.is_update:
+                refusal += deletion_advice(kept, state, props.urn, props.run)
+            raise OxideError(f"{refusal}. Then run the same command again")
 
 
 def passphrase_loss(project: Project, kubeconfig: str, urn: str | None) -> str | None:

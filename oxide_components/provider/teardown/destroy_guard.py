@@ -33,9 +33,17 @@ from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork
-from .kept_volumes import deletes_volumes, inherited_volumes, kept_volumes, passphrase_refusal
+from .kept_volumes import (
+    deletes_volumes,
+    deletion_advice,
+    inherited_volumes,
+    kept_volumes,
+    passphrase_refusal,
+    withdrawn_deletion_refusal,
+)
 from .missing_objects import missing_objects
 from .stack_objects import (
+    CLOUD_CLEANUP,
     PASSPHRASE,
     StackObjects,
     StackState,
@@ -284,11 +292,12 @@ def _lost_passphrase(project: Project, props: DestroyGuardProps, state: StackSta
     passphrase = state.sibling(props.urn, PASSPHRASE)
     if passphrase is None or passphrase["urn"] not in state.scope.urns:
         return []
-    delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
     volumes = project.volumes(int(props.network_id))
-    kept = kept_volumes(volumes, delete_volumes=delete_volumes)
-    kept += inherited_volumes(project, volumes)
-    refusal = passphrase_refusal(kept, props.cluster_name, state)
+    kept = kept_volumes(volumes, delete_volumes=props.delete_volumes)
+    inherited = inherited_volumes(project, volumes)
+    refusal = passphrase_refusal([*kept, *inherited], props.cluster_name, state)
+    if refusal and kept:
+        refusal += deletion_advice(kept, state, props.urn, props.run)
     return [refusal] if refusal else []
 
 
@@ -301,6 +310,8 @@ def destroy_refusal(
 ) -> str | None:
     """Return an error message if anything would block the destroy, or Hetzner is unreachable."""
     project = Project.of(props.run, props.cluster_name)
+    delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
+    props = replace(props, delete_volumes=delete_volumes)
     try:
         reasons = obstacles(project, props, is_forecast=is_forecast)
         reasons += _lost_passphrase(project, props, state)
@@ -375,7 +386,11 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
 
     def delete(self, props: DestroyGuardProps) -> None:
         state = read_stack_state(props.urn)
-        if refusal := destroy_refusal(props, state):
+        refusal = destroy_refusal(props, state)
+        # An update that removes the cluster does not pass `early_refusal`.
+        if not refusal and (cleanup := state.sibling(props.urn, CLOUD_CLEANUP)):
+            refusal = withdrawn_deletion_refusal(cleanup, state, props.run)
+        if refusal:
             raise OxideError(with_state_advice(refusal, state, props.urn or ""))
 
 

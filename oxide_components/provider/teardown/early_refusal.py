@@ -10,18 +10,23 @@ Pulumi do not wait for its result.
 import json
 import shlex
 from pathlib import Path
+from typing import Final
 
 from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.command_line import EngineCommand, engine_command
-from oxide_components.engine.deletion_scope import StateResource, with_dependencies
+from oxide_components.engine.deletion_scope import StateResource, provider_of, with_dependencies
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
 from .destroy_guard import DestroyGuard, DestroyGuardProps, destroy_refusal, with_state_advice
-from .stack_objects import StackState, read_stack_state
+from .kept_volumes import withdrawn_deletion_refusal
+from .own_providers import API_GATE, own_provider_refusal
+from .stack_objects import CLOUD_CLEANUP, StackState, read_stack_state
+
+_CHECKS: Final = {CLOUD_CLEANUP: withdrawn_deletion_refusal, API_GATE: own_provider_refusal}
 
 
 def check_destroy(provider_urn: str, run: Run) -> None:
@@ -29,6 +34,15 @@ def check_destroy(provider_urn: str, run: Run) -> None:
     if command.operation != "destroy":
         return
     state = read_stack_state(provider_urn)
+    _check_guard(command, state, provider_urn, run)
+    # A partial destroy has deleted the guard, and these checks are still needed.
+    for resource in state.resources:
+        check = _CHECKS.get(resource["type"]) if provider_of(resource) == provider_urn else None
+        if check and (refusal := check(resource, state, run)):
+            raise OxideError(refusal)
+
+
+def _check_guard(command: EngineCommand, state: StackState, provider_urn: str, run: Run) -> None:
     guard = _deleted_guard(state, provider_urn)
     if guard is None:
         return
@@ -50,8 +64,7 @@ def _refreshes(command: EngineCommand) -> bool:
 
 def _deleted_guard(state: StackState, provider_urn: str) -> StateResource | None:
     for resource in state.resources:
-        is_own = resource.get("provider", "").startswith(f"{provider_urn}::")
-        if is_own and resource["type"] == DestroyGuard.type_token:
+        if provider_of(resource) == provider_urn and resource["type"] == DestroyGuard.type_token:
             # If `--exclude` keeps the guard's component, Pulumi may keep the guard too.
             is_certain = state.scope.is_certain or resource.get("parent") in state.scope.urns
             return resource if is_certain and resource["urn"] in state.scope.urns else None

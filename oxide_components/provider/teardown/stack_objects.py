@@ -6,6 +6,7 @@ It can still list resources that the run has deleted, for example with PULUMI_SK
 """
 
 import json
+import shlex
 import subprocess
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,10 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
-from oxide_components.engine.command_line import (
-    EngineCommand,
-    engine_command,
-)
+from oxide_components.engine.command_line import EngineCommand, engine_command
 from oxide_components.engine.deletion_scope import (
     DeletionScope,
     StateResource,
@@ -28,6 +26,7 @@ from oxide_components.provider.hetzner.deletion_refusals import is_protected
 _TIMEOUT: Final = 60.0
 
 CLOUD_CLEANUP: Final = "oxide:index:CloudCleanup"
+DESTROY_GUARD: Final = "oxide:index:DestroyGuard"
 PASSPHRASE: Final = "oxide:index:Passphrase"
 SERVER_NETWORK: Final = "hcloud:index/serverNetwork:ServerNetwork"
 LOAD_BALANCER_NETWORK: Final = "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork"
@@ -72,6 +71,13 @@ class StackState:
             if resource["type"] == type_token and resource.get("parent") in parents:
                 return resource
         return None
+
+    def parent(self, resource: StateResource) -> StateResource:
+        return next((one for one in self.resources if one["urn"] == resource.get("parent")), {})
+
+    def command(self, *arguments: str) -> str:
+        """Return a command of Pulumi for this stack."""
+        return shlex.join(["pulumi", *arguments, *(["--stack", self.stack] if self.stack else [])])
 
     def calls_provider(self, resource: StateResource) -> bool:
         """Return whether Pulumi asks the resource's provider to delete it."""
@@ -124,15 +130,20 @@ def read_stack_state(urn: str | None) -> StackState:
 
 
 def _exported_deployment(engine: EngineCommand) -> dict[str, Any]:
+    return (pulumi_json(engine, "stack", "export") or {}).get("deployment") or {}
+
+
+def pulumi_json(engine: EngineCommand, *arguments: str) -> dict[str, Any] | None:
+    """Run a command of Pulumi for the engine's stack. Return None if it fails."""
     if Path(engine.executable).name != "pulumi":
-        return {}
-    command = [engine.executable, "stack", "export", "--non-interactive"]
+        return None
+    command = [engine.executable, *arguments, "--non-interactive"]
     if engine.stack:
         command.append(f"--stack={engine.stack}")
     try:
-        export = subprocess.run(
+        result = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, check=True, timeout=_TIMEOUT
         )
-        return json.loads(export.stdout).get("deployment") or {}
+        return dict(json.loads(result.stdout))
     except OSError, ValueError, subprocess.SubprocessError:
-        return {}
+        return None

@@ -120,6 +120,13 @@ def project_default(entry: Any) -> Any:
     return entry.get("value", entry.get("default")) if isinstance(entry, dict) else entry
 
 
+def has_stack_settings(root: Path, stack: str) -> bool:
+    """Return whether the project in `root` has a file with settings for this stack."""
+    _, project = _load(root, "Pulumi")
+    _, content = _load(root / str(value_at(project, "stackConfigDir") or ""), f"Pulumi.{stack}")
+    return bool(value_at(content, "config") or value_at(content, "environment"))
+
+
 def project_in_working_directory(project: str) -> Path | None:
     """
     Return the working directory if it holds the project with this name.

@@ -13,7 +13,14 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from lab import api
-from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
+from tests.lab.helpers.manual_deletions import (
+    OWN_PROVIDER,
+    assert_refused,
+    delete_firewall,
+    new_claimed_volume,
+    refresh_as_advised,
+    run_advised,
+)
 from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
 from tests.support.hetzner_steps import wait_for_actions
 
@@ -77,7 +84,17 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     stack = new_cluster("holes", 1)
     stack.unset("talos.image")
     stack.set_all({"api.loadBalancer": "private", "network.rdns": "{name}.example.com"})
+    stack.set("deleteVolumes", True)
+    program = stack.project / "__main__.py"
+    program.write_text(program.read_text() + OWN_PROVIDER)
     stack.up()
+    volume = new_claimed_volume(stack)
+    stack.set("deleteVolumes", False)
+    run_advised(stack, assert_refused(stack, "destroy"), "config")
+    stack.kubectl("get", "configmap", "settings")
+    # The cluster runs, and the settings agree with the state again.
+    stack.ok("destroy", "--preview-only")
+
     cloud = stack.cloud
     network = cloud.networks.get_by_name("holes")
     balancer = cloud.load_balancers.get_by_name("holes-api")
@@ -96,6 +113,8 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     assert_refused(stack, "destroy")
     assert {resource["urn"] for resource in stack.resources()} == urns
     refresh_as_advised(stack, "firewall holes-worker", "of holes-api", "::1 of holes-cp-1")
+    # The program's own provider cannot delete its objects in a dead cluster.
+    run_advised(stack, assert_refused(stack, "destroy"), "state delete")
 
     # These need no refresh.
     wait_for_actions(cloud.servers.get_by_name("holes-worker-1").delete(), balancer.delete().action)
@@ -107,6 +126,7 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
     for hetzner_object in (ipv4, key, snapshot, network):
         hetzner_object.delete()
     _assert_destroyed(stack)
+    assert cloud.volumes.get_by_name(volume.name) is None
 
 
 def _assert_destroyed(stack: Stack) -> None:

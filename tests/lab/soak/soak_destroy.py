@@ -3,10 +3,18 @@
 from collections.abc import Callable
 
 import pytest
+import yaml
 
-from tests.lab.helpers.addons import ADDON_SETTINGS
+from tests.lab.helpers.addons import ADDON_SETTINGS, enable_addons
 from tests.lab.helpers.hetzner_project import purge_project
-from tests.lab.helpers.manual_deletions import assert_refused, delete_firewall, refresh_as_advised
+from tests.lab.helpers.manual_deletions import (
+    OWN_PROVIDER,
+    assert_refused,
+    delete_firewall,
+    new_claimed_volume,
+    refresh_as_advised,
+    run_advised,
+)
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack
 from tests.support.hetzner_steps import new_network, wait_for_actions
@@ -24,6 +32,37 @@ import pulumi_kubernetes as kubernetes
 kubernetes.core.v1.Namespace("shop", opts=cluster.kubernetes_options)
 hcloud.Volume("data", size=10, location="nbg1", opts=pulumi.ResourceOptions(protect=True))
 """
+
+_DEPENDENT_ADDRESS = """
+import pulumi_hcloud as hcloud
+
+after = pulumi.ResourceOptions(depends_on=[settings])
+hcloud.PrimaryIp("ingress", name="ingress", type="ipv4", location="nbg1", auto_delete=False, opts=after)
+"""
+
+_IN_CODE = {
+    "overrides": """
+import pulumi
+import oxide_components as oxide
+
+cluster = oxide.Cluster("cluster", oxide.load_config(overrides={"delete_volumes": True}))
+""",
+    "code": """
+import pulumi
+import oxide_components as oxide
+
+cluster = oxide.Cluster("cluster", {
+    "cluster_name": pulumi.get_stack(),
+    "control_planes": 1,
+    "workers": 0,
+    "admin_cidrs": ["127.0.0.0/8"],
+    "cilium": {"chart": "./lab/charts/cilium"},
+    "talos": {"image": "os=talos"},
+    "deletion_protection": False,
+    "delete_volumes": True,
+})
+""",
+}
 
 _CLUSTER = "destroy --target **oxide:index:Cluster::cluster --target-dependents"
 
@@ -176,6 +215,64 @@ def test_one_cluster_is_destroyed_in_a_project_that_always_refreshes(new_stack):
 
     stack.ok(*_CLUSTER.split(), "--refresh=false", "--yes")
     assert stack.cloud_objects() == {}
+
+
+def _extend_program(stack, text):
+    program = stack.project / "__main__.py"
+    program.write_text(program.read_text() + text)
+
+
+def test_a_dead_cluster_with_an_own_provider_is_destroyed_as_documented(new_stack):
+    stack = new_stack("dead", controlPlanes=1, workers=0, deletionProtection=True)
+    enable_addons(stack, "cloudController", "csi")
+    _extend_program(stack, OWN_PROVIDER + _DEPENDENT_ADDRESS)
+    stack.up()
+    volume = new_claimed_volume(stack)
+    wait_for_actions(stack.cloud.servers.get_by_name("dead-cp-1").power_off())
+    destroy = ("destroy", "--refresh=false")
+
+    stack.ok("state", "unprotect", "--all", "--yes")
+    stack.set("deleteVolumes", True)
+    refusal = assert_refused(stack, *destroy)
+    assert "no update has applied deleteVolumes" in refusal
+    run_advised(stack, refusal, "up")
+    stack.unset("deleteVolumes")
+    refusal = assert_refused(stack, *destroy)
+    assert f"would be deleted: {volume.name}" in refusal
+    run_advised(stack, refusal, "up")
+    stack.oxide("secrets", "--volumes")
+    refusal = assert_refused(stack, *destroy)
+    assert "ingress (hcloud:index/primaryIp:PrimaryIp" in refusal
+    run_advised(stack, refusal, "state delete")
+    stack.ok(*destroy, "--yes")
+
+    assert (stack.cloud_objects(), stack.resources()) == ({}, [])
+    stack.cloud.primary_ips.get_by_name("ingress").delete()
+    stack.cloud.volumes.get_by_name(volume.name).delete()
+
+
+@pytest.mark.parametrize("source", ["project", "overrides", "code", "no-file"])
+def test_delete_volumes_from_any_source_destroys_a_running_cluster(new_stack, source):
+    stack = new_stack(f"agreed-{source}", controlPlanes=1, workers=0)
+    program = stack.project / "__main__.py"
+    if source == "project":
+        project = yaml.safe_load((stack.project / "Pulumi.yaml").read_text())
+        project.setdefault("config", {})["deleteVolumes"] = {"value": True}
+        (stack.project / "Pulumi.yaml").write_text(yaml.safe_dump(project))
+    elif source == "no-file":
+        stack.set("deleteVolumes", True)
+    else:
+        program.write_text(_IN_CODE[source])
+    _extend_program(stack, OWN_PROVIDER)
+    stack.up()
+    volume = new_claimed_volume(stack)
+    if source == "no-file":
+        (stack.project / f"Pulumi.{stack.name}.yaml").unlink()
+
+    stack.destroy()
+
+    assert (stack.cloud_objects(), stack.resources()) == ({}, [])
+    assert stack.cloud.volumes.get_by_name(volume.name) is None
 
 
 def _refresh_always(stack):

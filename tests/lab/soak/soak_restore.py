@@ -14,6 +14,7 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, D
 from tests.lab.helpers.addons import enable_addons, objects
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.documented_restore import LOST, SNAPSHOT, WIPED, command_lines, take_snapshot
+from tests.lab.helpers.manual_deletions import OWN_PROVIDER, assert_refused, run_advised
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.released_state import use_checkout, use_release
@@ -334,7 +335,9 @@ def test_a_premature_refresh_stops_until_the_volumes_are_reconnected(new_stack):
         assert "`bin/oxide reconnect --after-restore`" in refused.stdout
     assert _named(stack, "pvc") == {}
     assert "site" not in _named(stack, "services")
-    reader.reconnect(plain_claims=["default/plain", "default/moved"])
+    # The stopped refreshes have dropped the PVCs from the state. Only the Service is left to do.
+    report = reader.reconnect("bin/oxide reconnect --after-restore --yes")
+    assert "StorageClass" not in report
     stack.set("app:balancer", balancer)
     reader.refresh()
     assert _applications(stack) == applications
@@ -438,6 +441,29 @@ def test_any_program_restores_a_snapshot_that_is_older_than_the_addons(new_stack
     assert _field(stack, "configmap/chart", ".metadata.uid") == uid
     assert "httproutes" in stack.kubectl("get", "crds")
     _assert_recovered(reader, applications)
+
+
+def test_the_destroy_of_the_old_stack_leaves_the_restored_objects(new_stack):
+    old = new_stack("left-drill", controlPlanes=1, workers=0)
+    old.up()
+    file = old.project / "current.secret"
+    file.write_text(old.outputs()["kubeconfig"])
+    _write_program(old, CLUSTER + OWN_PROVIDER.replace("cluster.kubeconfig", repr(str(file))))
+    old.up()
+    take_snapshot(old)
+    stack = new_stack("heir-drill", controlPlanes=1, workers=0, backup__restoreFrom=SNAPSHOT)
+    stack.set("backup.secretsFile", "./secrets.yaml")
+    shutil.copy(old.project / SNAPSHOT, stack.project / SNAPSHOT)
+    (stack.project / "secrets.yaml").write_text(old.oxide("secrets").stdout)
+    old.cloud.servers.get_by_name("left-drill-cp-1").power_off().wait_until_finished()
+    stack.up()
+    file.write_text(stack.outputs()["kubeconfig"])
+
+    run_advised(old, assert_refused(old, "destroy"), "state delete")
+    old.destroy()
+
+    assert stack.kubectl("get", "configmap", "settings")
+    stack.discard()
 
 
 def _restore(reader):

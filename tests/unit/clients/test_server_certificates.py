@@ -15,6 +15,7 @@ from requests.exceptions import ProxyError, SSLError
 from oxide_components.clients import downloads
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.server_names import certificate_names
 from oxide_components.errors import OxideError
 from oxide_components.provider.backups import object_storage
 from oxide_components.provider.hetzner import image_builder
@@ -94,6 +95,18 @@ def test_an_api_server_with_the_ca_of_the_kubeconfig_is_accepted(connect, privat
 
     assert api.list_nodes() == []
     assert server.requests == ["/api/v1/nodes"]
+
+
+def test_the_names_of_an_api_server_are_read_without_a_request(connect, private_ca):
+    server, api = connect(presented=private_ca, trusted=private_ca)
+
+    assert certificate_names(api.servers[0]) == {"127.0.0.1"}
+    assert server.requests == []
+
+
+def test_a_server_without_tls_has_no_names():
+    with serving(Server(None)) as server:
+        assert certificate_names(f"https://127.0.0.1:{server.server_port}") == set()
 
 
 def test_an_api_server_with_a_ca_without_a_key_usage_is_accepted(connect, tmp_path):
