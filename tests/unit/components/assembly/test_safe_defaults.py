@@ -346,8 +346,9 @@ def test_a_running_node_with_a_plain_state_partition_keeps_its_config(settings):
     assert list(yaml.safe_load_all(applied)) == [own_keys]
 
 
-def test_an_unencrypted_cluster_is_warned_of_one_encrypted_partition():
-    (warning,) = update(released({}), _volume_patch("EPHEMERAL", KMS)).warnings
+@pytest.mark.parametrize("recorded", [{}, {"cilium.encryption": "wireguard"}])
+def test_a_cluster_with_plain_disks_is_warned_of_one_encrypted_partition(recorded):
+    (warning,) = update(released(recorded), _volume_patch("EPHEMERAL", KMS)).warnings
 
     assert "but STATE is not" in warning
 
