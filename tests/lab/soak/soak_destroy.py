@@ -255,14 +255,16 @@ def test_a_dead_cluster_with_an_own_provider_is_destroyed_as_documented(new_stac
 def test_delete_volumes_from_any_source_destroys_a_running_cluster(new_stack, source):
     stack = new_stack(f"agreed-{source}", controlPlanes=1, workers=0)
     program = stack.project / "__main__.py"
+    project = yaml.safe_load((stack.project / "Pulumi.yaml").read_text())
     if source == "project":
-        project = yaml.safe_load((stack.project / "Pulumi.yaml").read_text())
-        project.setdefault("config", {})["deleteVolumes"] = {"value": True}
-        (stack.project / "Pulumi.yaml").write_text(yaml.safe_dump(project))
+        project["config"]["deleteVolumes"] = {"value": True}
     elif source == "no-file":
+        # A project from `oxide new` declares no default either.
+        del project["config"]["deleteVolumes"]
         stack.set("deleteVolumes", True)
     else:
         program.write_text(_IN_CODE[source])
+    (stack.project / "Pulumi.yaml").write_text(yaml.safe_dump(project))
     _extend_program(stack, OWN_PROVIDER)
     stack.up()
     volume = new_claimed_volume(stack)

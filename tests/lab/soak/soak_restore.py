@@ -337,7 +337,7 @@ def test_a_premature_refresh_stops_until_the_volumes_are_reconnected(new_stack):
     assert "site" not in _named(stack, "services")
     # The stopped refreshes have dropped the PVCs from the state. Only the Service is left to do.
     report = reader.reconnect("bin/oxide reconnect --after-restore --yes")
-    assert "StorageClass" not in report
+    assert report.count("reserving it with the PV") == len(applications[0])
     stack.set("app:balancer", balancer)
     reader.refresh()
     assert _applications(stack) == applications
@@ -452,7 +452,7 @@ def test_the_destroy_of_the_old_stack_leaves_the_restored_objects(new_stack):
     old.up()
     take_snapshot(old)
     stack = new_stack("heir-drill", controlPlanes=1, workers=0, backup__restoreFrom=SNAPSHOT)
-    stack.set("backup.secretsFile", "./secrets.yaml")
+    stack.set_all({"backup.secretsFile": "./secrets.yaml"})
     shutil.copy(old.project / SNAPSHOT, stack.project / SNAPSHOT)
     (stack.project / "secrets.yaml").write_text(old.oxide("secrets").stdout)
     old.cloud.servers.get_by_name("left-drill-cp-1").power_off().wait_until_finished()
