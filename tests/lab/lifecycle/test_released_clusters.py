@@ -17,7 +17,7 @@ from lab.instance import Lab
 from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from tests.lab.helpers.addons import database, deploy_web, enable_addons, objects
+from tests.lab.helpers.addons import database, deploy_web, enable_addons, objects, save_passphrase
 from tests.lab.helpers.documented_restore import SNAPSHOT, take_snapshot
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
@@ -159,6 +159,8 @@ def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new
     new.up()
     assert {policy for policy, _ in _classes(new).values()} == {"Retain"}
 
+    # The restored cluster may have attached a volume of the old one.
+    save_passphrase(new)
     new.destroy()
     old.set("deleteVolumes", True)
     old.ok("up", "--yes", "--skip-preview", "--target=**::*-cloud-cleanup")
