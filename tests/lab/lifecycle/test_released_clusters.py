@@ -31,13 +31,13 @@ from tests.lab.helpers.released_state import (
 from tests.lab.helpers.request_counts import requests_without_changes
 from tests.lab.helpers.stacks import Stack
 from tests.lab.helpers.upgrade_results import running_versions
-from tests.support.released import LAST, VERSIONS
+from tests.support.released import LAST, VERSIONS, by_number
 from tests.support.soak import SOAK, only_in_soak
 
 BEFORE_SAFE_DEFAULTS = "0.14.0"
 BEFORE_ENCRYPTED_DEFAULT = "0.15.0"
-WITH_DEPENDENT_COMPONENTS = ("0.1.0", "0.2.0", "0.3.0")
-"""Pulumi cannot skip their components, so `--target` needs one full update first."""
+FIRST_IN_TODAYS_ORDER = "0.8.0"
+"""Pulumi cannot skip a resource whose recorded dependencies are now declared after it."""
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 ADDRESS = "127.200.0.1/32"
 OWN_PROVIDER = """
@@ -48,7 +48,7 @@ pulumi_kubernetes.Provider("own", kubeconfig=cluster.kubeconfig, opts=options)
 """
 
 
-def _repair_lockout(stack: Stack) -> None:
+def _repair_lockout(stack: Stack, version: str) -> None:
     """Run the manual's repair in a program whose own provider depends on the whole cluster."""
     program = stack.project / "__main__.py"
     program.write_text(program.read_text() + OWN_PROVIDER)
@@ -56,7 +56,11 @@ def _repair_lockout(stack: Stack) -> None:
     arguments = json.loads(file.read_text())
     file.write_text(json.dumps({**arguments, "admin_cidrs": [*arguments["admin_cidrs"], ADDRESS]}))
 
-    stack.ok(*shlex.split(OPEN_FIREWALL)[1:], "--yes")
+    if by_number(version) >= by_number(FIRST_IN_TODAYS_ORDER):
+        stack.ok(*shlex.split(OPEN_FIREWALL)[1:], "--yes")
+    else:
+        opened = stack.oxide("firewall", "open", "--address", ADDRESS.removesuffix("/32"))
+        assert opened.returncode == 0, opened.stderr
 
     rules = [rule for firewall in stack.cloud.firewalls.get_all() for rule in firewall.rules]
     assert any(ADDRESS in rule.source_ips for rule in rules)
@@ -70,8 +74,7 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     use_checkout(stack.project)
     assert stack.reported_releases() == []
     with untouched_nodes(stack, version, is_encrypted=True):
-        if version not in WITH_DEPENDENT_COMPONENTS:
-            _repair_lockout(stack)
+        _repair_lockout(stack, version)
         planned = stack.planned()
         stack.up()
 
