@@ -123,6 +123,11 @@ class Place:
         """
         return all(key in _TEMPORARY for key in self._untolerated(pod))
 
+    def lasting_taints_for(self, pod: Pod) -> list[Taint]:
+        """Return the taints because of which `is_tolerated_by` is false."""
+        keys = {key for key in self._untolerated(pod) if key not in _TEMPORARY}
+        return [taint for taint in self.taints if taint["key"] in keys]
+
     def problem_for(self, pod: Pod) -> str:
         """Return why the node cannot run the pod right now, or an empty string if it can."""
         return self.problem or next((f"has the taint {key}" for key in self._untolerated(pod)), "")

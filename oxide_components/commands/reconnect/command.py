@@ -27,7 +27,7 @@ from .consent import agreed_bindings, check_chosen
 from .decision import Binding
 from .executor import Executor
 from .nodes import delete_orphaned_nodes, register_nodes
-from .reboots import Reboots, WorkersDownError, check_clock, check_talos_api
+from .reboots import Reboots, WorkersDownError, check_clock, check_local_data, check_talos_api
 from .report import (
     exchanged_claims,
     node_plan,
@@ -110,6 +110,7 @@ def _checked_comparison(
     check_chosen(comparison)
     if request.after_restore:
         check_clock(comparison)
+        check_local_data(api, comparison)
         if lines := [*unchecked_lines(comparison)]:
             print_report(lines)
     return comparison

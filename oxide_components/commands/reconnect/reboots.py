@@ -36,6 +36,8 @@ from oxide_components.common.process.progress import (
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.bootstrap.restore_label import label_command, write_label
 from oxide_components.provider.nodes.inputs import ChangeInputs
+from oxide_components.provider.nodes.local_data import config_reader
+from oxide_components.provider.nodes.rescheduling import Change, placement
 
 from . import traffic
 
@@ -87,6 +89,23 @@ def check_clock(comparison: Comparison) -> None:
         raise OxideError(
             f"{restore} is in the future according to Hetzner's clock ({PAGE}). Nothing was "
             f"changed. To correct its time, run `{command}`, then this command again"
+        )
+
+
+def check_local_data(api: KubernetesApi, comparison: Comparison) -> None:
+    """A kubelet ends its pods when it shuts down, so they move as in a drain."""
+    cluster = comparison.cluster
+    with TimedTalosctl(cluster.outputs["talosconfig"], THOROUGH_TIMEOUT) as talosctl:
+        change = Change(config_of=config_reader(talosctl, cluster.control_planes))
+        placements = [
+            placement(api, [worker.name], change, comes_back=True)
+            for worker in comparison.outdated_workers.values()
+        ]
+    if reasons := [*filter(None, (each.separation_reason() for each in placements))]:
+        lines = "\n  ".join(reasons)
+        raise OxideError(
+            f"nothing was changed, because a reboot moves pods as a drain does:\n  {lines}\n  "
+            "Then run this command again. To accept the move, reboot that worker with talosctl"
         )
 
 

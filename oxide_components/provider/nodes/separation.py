@@ -8,7 +8,7 @@ from typing import Any
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import running_pods_in
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.clients.kubernetes.scheduling import HOST, Place, Pod, avoids_replicas
+from oxide_components.clients.kubernetes.scheduling import HOST, Place, Pod, Taint, avoids_replicas
 from oxide_components.clients.kubernetes.unschedulable import controller_of
 from oxide_components.errors import listed
 
@@ -23,6 +23,9 @@ class Separation:
     hostname: str
     volumes: Sequence[str]
     has_replicas_elsewhere: bool
+    taints: Sequence[Taint]
+    """Those of the pod's node that its replacement would not tolerate."""
+    needs_uncordon: bool
 
     def __str__(self) -> str:
         return f"pod {qualified_name(self.pod)} ({', '.join(self.volumes)})"
@@ -35,9 +38,24 @@ class Separation:
             return f"give each replica of {name} a local PersistentVolume (docs/storage.md)"
         if not (workload := _workload_of(self.pod)):
             return f"let {name} finish, or give it the nodeSelector {HOST}: {self.hostname}"
-        patch = {"spec": {"template": {"spec": {"nodeSelector": {HOST: self.hostname}}}}}
-        text = json.dumps(patch, separators=(",", ":"))
-        return f"run `kubectl -n {self.pod['metadata']['namespace']} patch {workload} -p '{text}'`"
+        patch: dict[str, Any] = {"template": {"spec": self._pinned_spec}}
+        if workload.startswith("deployment"):
+            # A rolling update would start a second writer beside the first.
+            patch["strategy"] = {"type": "Recreate", "rollingUpdate": None}
+        text = json.dumps({"spec": patch}, separators=(",", ":"))
+        command = f"kubectl -n {self.pod['metadata']['namespace']} patch {workload} -p '{text}'"
+        if self.needs_uncordon:
+            return f"run `kubectl uncordon {self.pod['spec']['nodeName']}`, then `{command}`"
+        return f"run `{command}`"
+
+    @property
+    def _pinned_spec(self) -> dict[str, Any]:
+        spec: dict[str, Any] = {"nodeSelector": {HOST: self.hostname}}
+        if self.taints:
+            # A patch replaces the whole list.
+            added = [{"key": taint["key"], "operator": "Exists"} for taint in self.taints]
+            spec["tolerations"] = [*self.pod["spec"].get("tolerations", ()), *added]
+        return spec
 
 
 def separation_of(
@@ -56,7 +74,12 @@ def separation_of(
     if avoids_replicas(pod) and all(target.name in taken for target in targets):
         return None
     return Separation(
-        pod=pod, hostname=disk.place.name, volumes=written, has_replicas_elsewhere=bool(taken)
+        pod=pod,
+        hostname=disk.place.name,
+        volumes=written,
+        has_replicas_elsewhere=bool(taken),
+        taints=disk.place.lasting_taints_for(pod),
+        needs_uncordon=bool(disk.node and disk.node.is_cordoned),
     )
 
 
@@ -66,7 +89,8 @@ def separation_reason(node: str, separations: Sequence[Separation]) -> str:
         f"{node} cannot be drained: {listed([*map(str, separations)])} would start on another "
         f"node, without the data on the disk of {node}. To keep each pod with its data, "
         f"{', and '.join(fixes)}. Make the same change in the workload's manifest. If the data is "
-        "disposable, use an emptyDir instead"
+        "disposable, use an emptyDir instead. If your program declares the workload, apply its "
+        "change first, in an update that does not restart the node"
     )
 
 

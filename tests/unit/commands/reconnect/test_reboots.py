@@ -105,6 +105,23 @@ def test_the_question_names_the_outdated_workers_and_only_those_reboot(demo, sho
 
 
 @pytest.mark.usefixtures("restored")
+def test_no_worker_reboots_until_a_pod_with_a_host_path_is_pinned(demo, shop, reconnect):
+    pod = shop.pod("db-0", "", SECOND)
+    pod["metadata"]["ownerReferences"][0] |= {"name": "db", "uid": "1"}
+    pod["spec"]["volumes"].append({"name": "data", "hostPath": {"path": "/var/mnt/data"}})
+    pod["spec"]["containers"] = [{"volumeMounts": [{"name": "data"}]}]
+    demo.kubernetes.add("/api/v1/namespaces/shop/pods", pod)
+
+    refused = reconnect("--after-restore", "--yes")
+    assert (refused.code, demo.reboots) == (1, [])
+
+    pod["spec"] |= json.loads(refused.errors.split("'")[1])["spec"]["template"]["spec"]
+    demo.kubernetes.add("/api/v1/namespaces/shop/pods", pod)
+    reconnect("--after-restore", "--yes")
+    assert demo.reboots == [FIRST, SECOND]
+
+
+@pytest.mark.usefixtures("restored")
 @pytest.mark.parametrize("typed", ["", "no\n"])
 def test_no_worker_reboots_without_a_confirmation(demo, reconnect, typed):
     assert reconnect("--after-restore", typed=typed).code == 1

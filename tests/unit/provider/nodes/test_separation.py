@@ -122,6 +122,21 @@ def test_pods_that_stay_or_write_nothing_pass(pod: dict[str, Any]) -> None:
     assert _reason(api) is None
 
 
+def test_the_patch_starts_one_writer_even_on_a_tainted_and_cordoned_node() -> None:
+    own = {"key": "gpu", "operator": "Exists"}
+    api = _api(_pod("ReplicaSet", tolerations=[own]))
+    keys = "db", "gpu", "node.kubernetes.io/unschedulable"
+    taints = [{"key": key, "effect": "NoSchedule"} for key in keys]
+    api.answers["/api/v1/nodes"][0]["spec"] = {"unschedulable": True, "taints": taints}
+
+    reason = str(_reason(api))
+
+    patch = json.loads(reason.split("'")[1])["spec"]
+    assert f"`kubectl uncordon {OLD}`, then" in reason
+    assert patch["strategy"] == {"type": "Recreate", "rollingUpdate": None}
+    assert patch["template"]["spec"]["tolerations"] == [own, {"key": "db", "operator": "Exists"}]
+
+
 def test_an_init_container_counts_as_a_writer() -> None:
     assert _reason(_api(_pod(containers=[], initContainers=[{"volumeMounts": [{"name": "data"}]}])))
 
