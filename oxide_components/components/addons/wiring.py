@@ -20,7 +20,7 @@ from oxide_components.engine.component import (
     none_if_unknown,
     unknown_if_skipped,
 )
-from oxide_components.engine.dependencies import waits_for
+from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import reads_stack
@@ -88,6 +88,8 @@ class Addons:
     """The Secret with the Hetzner token. None without the cloud controller and the CSI driver."""
     _storage_classes: pulumi.Input[Sequence[Mapping[str, Any]]] = ()
     _deleting_classes: pulumi.Input[Sequence[str]] = ()
+    _foreign_parameters: pulumi.Input[Mapping[str, str] | None] = None
+    """Those of another tool's encrypted class, to which the default class of that name yields."""
 
     def __init__(
         self,
@@ -134,11 +136,13 @@ class Addons:
         unknown_if_skipped(existing, "deleting")
         if driver.reclaim_policy is None:
             self._deleting_classes = pulumi.Output.unsecret(existing.deleting)
+        if driver.encrypted_storage_class is None:
+            self._foreign_parameters = none_if_unknown(existing.encrypted_parameters)
         self._storage_classes = apply_all(
             partial(_storage_classes, driver),
             self._safe_defaults,
             none_if_unknown(existing.default_class),
-            none_if_unknown(existing.encrypted_parameters),
+            self._foreign_parameters,
         )
 
     def await_cilium(self, release: kubernetes.helm.v3.Release) -> pulumi.Resource:
@@ -222,12 +226,13 @@ class Addons:
         if end := volumes_deadline(driver.version, versions.today()):
             pulumi.log.warn(spelled(f"{end}; `oxide diagnose` shows what to do"))
 
-        def secrets(safe_defaults: Sequence[str]) -> list[pulumi.Resource]:
-            is_needed = ENCRYPTION in guarded_addons(self._config, safe_defaults)
+        def secrets(safe_defaults: Sequence[str], foreign: object) -> list[pulumi.Resource]:
+            is_needed = ENCRYPTION in guarded_addons(self._config, safe_defaults) and not foreign
             return [self._encryption_secret(after)] if is_needed else []
 
-        # The record is known in every preview, so the preview has these resources too.
-        after_secret = pulumi.ResourceOptions(depends_on=self._safe_defaults.apply(secrets))
+        # Both values are known in every preview, so the preview has these resources too.
+        declared = apply_all(secrets, self._safe_defaults, self._foreign_parameters)
+        after_secret = pulumi.ResourceOptions(depends_on=without_dependencies(declared))
         opts = options_after(self._in_cluster, after).merge(after_secret)
         network_id = id_text(self._network_id)
         values = csi_values(self._config, self._storage_classes, network_id, credentials)
@@ -282,10 +287,8 @@ def _storage_classes(
     driver: CsiAddon,
     safe_defaults: Sequence[str],
     existing_default: str | None,
-    existing_parameters: Mapping[str, str] | None,
+    parameters: Mapping[str, str] | None,
 ) -> list[dict[str, Any]]:
-    # Only the default yields to another tool's class of the same name.
-    parameters = existing_parameters if driver.encrypted_storage_class is None else None
     return storage_classes(with_class_defaults(driver, safe_defaults, existing_default), parameters)
 
 

@@ -21,7 +21,7 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.settings.chart_lists import ALL_CLASSES
+from oxide_components.settings.chart_lists import ALL_CLASSES, uses_own_passphrase
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, NO_STORAGE_CLASS, VOLUMES
 
 _IS_DEFAULT: Final = "storageclass.kubernetes.io/is-default-class"
@@ -39,7 +39,7 @@ class ExistingClassesProps(Properties):
     default_class: str | None = None
     """The value of `defaultStorageClass` that keeps the default which the cluster had at first."""
     encrypted_parameters: Mapping[str, str] | None = None
-    """The parameters of the encrypted class that the cluster had at first."""
+    """The parameters of the encrypted class that the cluster had at first, if it is not Oxide's."""
 
 
 class ExistingClassesLifeCycle(LifeCycle[ExistingClassesProps]):
@@ -96,11 +96,13 @@ class ExistingClasses(Resource[ExistingClassesProps], life_cycle=ExistingClasses
 
 def _first_observed(props: ExistingClassesProps, api: KubernetesApi) -> ExistingClassesProps:
     classes = api.items(STORAGE_CLASSES)
-    parameters = {entry["metadata"]["name"]: entry.get("parameters") for entry in classes}
+    by_name = {entry["metadata"]["name"]: entry.get("parameters") for entry in classes}
+    parameters = by_name.get(ENCRYPTED_VOLUMES)
+    is_own = uses_own_passphrase({"extraParameters": parameters})
     return replace(
         _with_policies(props, classes),
         default_class=_default_class(classes),
-        encrypted_parameters=parameters.get(ENCRYPTED_VOLUMES),
+        encrypted_parameters=None if is_own else parameters,
     )
 
 

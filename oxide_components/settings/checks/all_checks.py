@@ -27,6 +27,7 @@ from . import (
 from .catalogue_checks import catalogue_problems
 from .cilium_encryption import cilium_encryption_problems
 from .fallback_types import fallback_problems
+from .helm_lists import default_class_warnings
 from .hetzner_labels import hetzner_label_problems
 from .profile_checks import node_problems, trim_problems
 
@@ -114,7 +115,8 @@ def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list
     further = warnings(with_node_defaults(settings, safe_defaults))
     # Most clusters have no warning, and so need no second pass.
     reported = warnings(settings) if further else []
-    return [problem for problem in further if problem not in reported]
+    classes = check(default_class_warnings)(settings, safe_defaults)
+    return [*(problem for problem in further if problem not in reported), *classes]
 
 
 def _parity_problems(settings: Settings) -> Iterator[Problem]:

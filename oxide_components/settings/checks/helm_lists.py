@@ -1,7 +1,8 @@
 """Detects lists in a user's Helm values that drop something needed. Helm replaces lists."""
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from oxide_components.clients.kubernetes.scheduling import tolerates
@@ -37,7 +38,19 @@ def storage_class_list_problems(addon: Chart, values: Mapping[str, Any]) -> Iter
     if isinstance(addon, CsiAddon) and "storageClasses" in values:
         classes = mappings_in(values["storageClasses"])
         yield from _unencrypted_classes(addon, classes)
-        yield from _missing_classes(addon, classes)
+        if addon.default_storage_class is not None:
+            yield from _missing_classes(with_class_defaults(addon, ()), classes)
+
+
+def default_class_warnings(settings: Settings, safe_defaults: Collection[str]) -> Iterator[Problem]:
+    """Name the classes that a user's list drops, if the cluster's record decides them."""
+    driver = settings.addons.csi
+    if driver and "storageClasses" in driver.values:
+        classes = mappings_in(driver.values["storageClasses"])
+        reported = [*storage_class_list_problems(driver, driver.values)]
+        for problem in _missing_classes(with_class_defaults(driver, safe_defaults), classes):
+            if problem not in reported:
+                yield replace(problem, setting=f"addons.csi.values.{problem.setting}")
 
 
 def _unencrypted_classes(
@@ -65,7 +78,7 @@ def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> 
     names = [entry.get("name") for entry in classes]
     # An empty list says that the classes come from elsewhere.
     lacks_default = classes and not any(entry.get("defaultStorageClass") for entry in classes)
-    for own in storage_classes(with_class_defaults(driver, ())):
+    for own in storage_classes(driver):
         lacks_encryption = is_encrypted(own) and not any(map(is_encrypted, classes))
         is_needed = lacks_encryption or (lacks_default and own["defaultStorageClass"])
         if is_needed and own["name"] not in names:

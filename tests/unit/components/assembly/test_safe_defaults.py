@@ -15,7 +15,7 @@ import pulumi
 import pytest
 import yaml
 
-from oxide_components import Cluster
+from oxide_components import Cluster, testing
 from oxide_components.components.machine_config.documents import own_patch
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
@@ -90,7 +90,9 @@ class Update:
     @property
     def default_classes(self) -> list[str]:
         (driver,) = self._releases("hcloud-csi")
-        return [entry["name"] for entry in driver["storageClasses"] if entry["defaultStorageClass"]]
+        return [
+            entry["name"] for entry in driver["storageClasses"] if entry.get("defaultStorageClass")
+        ]
 
     @property
     def has_passphrase(self) -> bool:
@@ -302,6 +304,29 @@ def test_a_later_list_of_classes_keeps_the_passphrase():
     assert update(
         update(None, CSI).identity, {"addons.csi.values.storageClasses": []}
     ).has_passphrase
+
+
+@pytest.mark.parametrize(
+    ("is_encrypted", "default"), [(True, "hcloud-volumes-encrypted"), (False, "hcloud-volumes")]
+)
+def test_the_entry_that_a_later_list_lacks_keeps_the_default_class(is_encrypted, default):
+    olds = update(None, CSI).identity if is_encrypted else with_first_record(CSI)
+    key = "addons.csi.values.storageClasses"
+    (warning,) = update(olds, {key: [{"name": "fast"}]}).warnings
+    (entry,) = re.findall(r"add (\{.*\}) to the list", warning)
+
+    result = update(olds, {key: [{"name": "fast"}, json.loads(entry)]})
+
+    assert (result.default_classes, result.warnings) == ([default], [])
+
+
+def test_another_tools_encrypted_class_gets_no_passphrase_that_opens_nothing():
+    found = {"deleting": [], "encrypted_parameters": dict.fromkeys(ENCRYPTION_PARAMETERS, "other")}
+    mocks = testing.Mocks({"oxide:index:ExistingClasses": found})
+
+    run = testing.run(lambda: Cluster("x", {"addons": {"csi": True}}), mocks=mocks)
+
+    assert run.of_type("oxide:index:Passphrase") == []
 
 
 def test_a_failed_identity_keeps_the_passphrase_declared():

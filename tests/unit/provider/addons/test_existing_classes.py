@@ -103,6 +103,13 @@ def test_the_encrypted_class_of_another_tool_keeps_its_secret(cluster):
     assert _classes(created())[1]["extraParameters"] == parameters
 
 
+def test_oxides_encrypted_class_from_a_snapshot_is_not_taken_for_another_tools(cluster):
+    entry = {"metadata": {"name": "hcloud-volumes-encrypted"}, "reclaimPolicy": "Retain"}
+    cluster.add(CLASSES, {**entry, "parameters": ENCRYPTION_PARAMETERS})
+
+    assert created().get("encrypted_parameters") is None
+
+
 def test_a_class_keeps_the_policy_of_a_setting_that_is_removed(cluster):
     cluster.objects.clear()
     recorded = created(has_policy=True)

@@ -50,7 +50,11 @@ def own_classes():
 @pytest.mark.parametrize(
     ("key", "entry", "others"),
     [
-        ("addons.csi.values.storageClasses", KEPT, {}),
+        (
+            "addons.csi.values.storageClasses",
+            KEPT,
+            {"addons.csi.defaultStorageClass": "hcloud-volumes"},
+        ),
         ("addons.csi.values.storageClasses", KEPT, ENCRYPTED),
         ("addons.csi.values.node.tolerations", GPU, TAINTED),
         ("addons.cloudController.values.additionalTolerations", GPU, {}),
