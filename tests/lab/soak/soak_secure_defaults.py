@@ -55,8 +55,7 @@ http.server.HTTPServer(("", int(sys.argv[1])), Registry).serve_forever()
 @pytest.fixture(scope="module")
 def stack(real_lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Stack:
     """A control plane and a worker. The nodes use this machine's kernel for WireGuard."""
-    # Real nodes have a Talos from before the default of the isolation.
-    settings = {"talos.workloadIsolation": "true", "talos.signedKubeletCertificates": "true"}
+    settings = {"talos.signedKubeletCertificates": "true"}
     template = yaml.safe_load((paths.ROOT / "template" / "Pulumi.yaml").read_text())
     for addon in (key for key in template["config"] if key.startswith("addons.")):
         settings[f"{addon}.chart"] = ADDON_SETTINGS[addon.removeprefix("addons.")]["chart"]
