@@ -24,6 +24,7 @@ from oxide_components.components.machine_config.documents import (
 )
 from oxide_components.components.machine_config.given_patches import GivenPatches, patch_texts
 from oxide_components.engine.component import apply_all, computed
+from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import dump, load
 from oxide_components.provider.nodes.node_info import NodeInfo
 
@@ -54,14 +55,12 @@ def _generated(
     node: NodeFacts,
     patches: Sequence[GivenPatches],
 ) -> pulumi.Output[str]:
-    # Pass on only the fields that Oxide's own config documents need, so that the secrets are not
-    # copied.
-    facts = {key: value for key, value in cluster.items() if key in ClusterFacts.__annotations__}
     node_facts = dump(node)
 
-    def all_patches(of_all: Sequence[str], of_pool: Sequence[Any], *known: Any) -> list[str]:
-        of_cluster: Any = dict(zip(facts, known, strict=False))
-        of_node = dict(zip(node_facts, known[len(facts) :], strict=True))
+    def all_patches(
+        of_all: Sequence[str], of_pool: Sequence[Any], of_cluster: ClusterFacts, *known: Any
+    ) -> list[str]:
+        of_node = dict(zip(node_facts, known, strict=True))
         of_user = [*of_all, *patch_texts(of_pool)]
         is_worker = machine_type == "worker"
         own = own_patch(of_cluster, load(NodeFacts, of_node), of_user, is_worker=is_worker)
@@ -76,10 +75,24 @@ def _generated(
         config_contract=cluster["config_contract"],
         kubernetes_version=cluster["kubernetes_version"],
         patches=apply_all(
-            all_patches, cluster_patches, list(patches), *facts.values(), *node_facts.values()
+            all_patches, cluster_patches, list(patches), _facts(cluster), *node_facts.values()
         ),
         parent=parent,
     )
+
+
+def _facts(cluster: ClusterArgs) -> pulumi.Output[Any]:
+    """Gather the fields that Oxide's own documents need, without the secrets, once for a pool."""
+    gathered = program_data("cluster_facts")
+    if id(cluster) not in gathered:
+        facts = {
+            key: value for key, value in cluster.items() if key in ClusterFacts.__annotations__
+        }
+        known = apply_all(lambda *values: dict(zip(facts, values, strict=True)), *facts.values())
+        # Holding the arguments keeps their ID unique.
+        gathered[id(cluster)] = cluster, known
+    output: pulumi.Output[Any] = gathered[id(cluster)][1]
+    return output
 
 
 def declare_node(

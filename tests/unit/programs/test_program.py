@@ -496,4 +496,7 @@ def test_a_worker_adds_few_outputs_to_a_program(monkeypatch: pytest.MonkeyPatch)
         _run({"workers": str(workers)})
         return len(tracked)
 
+    # The first program of a process has a few more.
+    outputs(2)
+
     assert (outputs(5) - outputs(2)) / 3 < 240
