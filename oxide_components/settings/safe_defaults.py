@@ -15,7 +15,7 @@ from oxide_components.common.facts.versions import parse_talos
 from .chart_lists import mappings_in, uses_own_passphrase
 from .schema.charts import ENCRYPTED_VOLUMES, VOLUMES, CsiAddon
 from .schema.invalid_values import known
-from .schema.settings import Settings
+lazy from .schema.settings import Settings
 
 ENCRYPTED_TRAFFIC: Final = "cilium.encryption"
 ENCRYPTED_DISKS: Final = "talos.diskEncryption"

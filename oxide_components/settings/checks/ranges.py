@@ -29,6 +29,9 @@ PUBLIC_GATEWAY: Final = IPv4Address("172.31.1.1")
 
 _CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
 
+_SMALLEST_PROPOSAL: Final = 20
+"""The prefix length of the default pod CIDR."""
+
 _FEWER: Final = "use fewer, larger nodes: only a new cluster can have another CIDR"
 _LAST_ROUTING: Final = (
     "only a new cluster can change it or the routing mode, so restore the value of the last "
@@ -169,7 +172,7 @@ def _overlap_problems(plan: AddressPlan) -> Iterator[Problem]:
 
 
 def _free_pod_cidr(plan: AddressPlan) -> IPv4Network | None:
-    """Return a CIDR of the same size that overlaps no other, and that the routing mode allows."""
+    """Return a CIDR that overlaps no other, and that the routing mode allows."""
     if plan.native_routing:
         areas = [plan.network]
         taken = [*plan.subnets.values(), plan.services]
@@ -178,7 +181,7 @@ def _free_pod_cidr(plan: AddressPlan) -> IPv4Network | None:
         taken = [plan.network, plan.services, IPv4Network(PUBLIC_GATEWAY)]
     for cidr in taken:
         areas = [part for area in areas for part in _without(area, cidr)]
-    size = plan.pods.prefixlen
+    size = min(plan.pods.prefixlen, _SMALLEST_PROPOSAL)
     area = next((area for area in areas if area.prefixlen <= size), None)
     return area and next(area.subnets(new_prefix=size))
 
