@@ -12,6 +12,7 @@ import yaml
 from lab.errors import LabError
 from lab.node_events import Event
 from lab.rehearsal import containers, outcome, real_stack, stand_ins
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 
 CLUSTER = {"type": "oxide:index:ClusterIdentity", "outputs": {"cluster_name": "prod"}}
 NODE, CANARY = (
@@ -191,8 +192,10 @@ def test_the_copy_of_an_unencrypted_cluster_is_encrypted_only_by_its_settings() 
     of_new_cluster = stand_ins.adapt_to_lab({}, [])
 
     stand_ins.keep_unencrypted(settings, ())
-    stand_ins.keep_unencrypted(of_new_cluster, ("cilium.encryption", "talos.diskEncryption"))
+    stand_ins.keep_unencrypted(of_new_cluster, SAFE_DEFAULTS)
 
     assert settings["cilium"]["encryption"] == "ipsec"
-    assert settings["talos"] == {"diskEncryption": False}
+    assert settings["talos"] == dict.fromkeys(
+        ("diskEncryption", "workloadIsolation", "filesystemTrim"), False
+    )
     assert of_new_cluster == stand_ins.adapt_to_lab({}, [])

@@ -34,7 +34,8 @@ class TalosFeatureSpec(ClusterSpec):
         return f"v1.{self.minor}.8"
 
     def settings(self) -> dict[str, Any]:
-        features: dict[str, Any] = {f"talos.{name}": True for name in self.enabled}
+        features: dict[str, Any] = {"talos.workloadIsolation": False, "talos.filesystemTrim": False}
+        features |= {f"talos.{name}": True for name in self.enabled}
         return super().settings() | features | {"talos.patches.all": [SYSCTLS] * self.has_patch}
 
     def nodes(self) -> dict[str, tuple[object, ...]]:
@@ -95,7 +96,7 @@ def test_1_14_documents_are_added_on_upgrade_and_removed_on_rollback() -> None:
     life.check_consistency()
 
 
-def test_a_disk_stays_encrypted_through_a_rollback_without_any_of_the_settings() -> None:
+def test_a_disk_stays_encrypted_through_a_rollback_without_its_setting() -> None:
     life = _started(replace(NEW, enabled=("diskEncryption", "filesystemTrim")))
 
     _up(life, OLD)

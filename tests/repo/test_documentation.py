@@ -100,7 +100,8 @@ def test_an_empty_string_is_rejected_exactly_where_a_default_is_documented(setti
     is_rejected = (
         is_scalar and setting.default not in (None, "") and setting.key != "backup.directory"
     )
-    if is_rejected:
+    # Its default removes nodes.
+    if is_rejected or setting.key == "workerPools":
         with pytest.raises(ConfigError):
             ClusterConfig.parse({setting.key: ""})
     else:

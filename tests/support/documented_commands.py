@@ -47,7 +47,7 @@ NOT_RUN = {
     r"(age-keygen|aws|hcloud) ": "the lab lacks these tools",
     r"pulumi config set --path backup\.(ageKeyFile|restoreFrom s3:)": "test_restore.py::test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"kubectl .* create job ": "test_restore.py::test_scheduled_backups_can_be_enabled_on_a_running_cluster",
-    r"talosctl (bootstrap|etcd snapshot$|health$|rotate-ca|upgrade|validate$)|kubectl top|pulumi (config set( --secret)?|up --plan)$": "only the name of a command",
+    r"talosctl (bootstrap|etcd snapshot$|health$|rotate-ca|upgrade|validate$)|kubectl (top|patch$)|pulumi (config set( --secret)?|up --plan)$": "only the name of a command",
     r"helm upgrade --install cert-manager|kubectl (apply|delete) -f app\.yaml|kubectl (get gateway|describe challenges)|pulumi config set --path cilium\.gatewayApi true": "test_addons.py::test_the_first_app_tutorial_works_as_printed",
     r"kubectl .* debug |kubectl edit |talosctl .* dashboard": "it is interactive",
     r"talosctl -n NODE (containers|logs) ": "test_create_and_scale.py::test_a_log_is_read_through_talos_as_documented",

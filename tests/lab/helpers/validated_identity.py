@@ -12,12 +12,14 @@ from oxide_components.engine.properties import dump
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.safe_defaults import choices
 from tests.support.fakes.pulumi.engine import Engine, FailedError
 from tests.support.stack_values import raw
 
 
 def identity_inputs(config: ClusterConfig) -> dict[str, Any]:
-    return dict(dump(resource_args.identity(config, resource_args.profiles(config))))
+    props = resource_args.identity(config, resource_args.profiles(config))
+    return {**dump(props), "choices": choices(config)}
 
 
 class Stack:

@@ -24,7 +24,7 @@ ROWS = [
         "is not a mapping",
         "use a mapping with the keys version, values,",
     ),
-    Bad({"addons": {"csi": {"versoin": "2.22.1"}}}, "csi.versoin", "2.22.1", "exist", "version?"),
+    Bad({"addons": {"csi": {"versoin": "2.24.1"}}}, "csi.versoin", "2.24.1", "exist", "version?"),
     Bad({"addons": {"csi": {"version": "v2"}}}, "addons.csi.version", "v2", "full version", "2."),
     Bad(
         {"addons": {"csi": {"version": 2}}},

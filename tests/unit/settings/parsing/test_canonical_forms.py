@@ -78,7 +78,7 @@ TYPED: list[tuple[str, Any, Iterator[Any]]] = [
     ("talosVersion", "v1.14.7", versions("v1.14.7")),
     ("kubernetesVersion", "1.36.7", versions("1.36.7")),
     ("cilium.version", "1.20.4", versions("1.20.4")),
-    ("addons.csi.version", "2.22.0", versions("2.22.0")),
+    ("addons.csi.version", "2.24.0", versions("2.24.0")),
     ("deleteVolumes", True, iter(["yes", "Yes", "on", "TRUE", "True ", 1, "1", "y", "enabled"])),
     ("deletionProtection", False, iter(["no", "NO", "off", "False", "\nfalse", 0, "disabled"])),
     ("addons.csi", True, iter(["True", "on", "yes\n", 1, {}])),
