@@ -15,6 +15,7 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, D
 from tests.lab.helpers import node_events
 from tests.lab.helpers.examples import example_stack, set_as_in_readme, virtualenv_with
 from tests.lab.helpers.packages import wheel_of_checkout
+from tests.lab.helpers.rollouts import temporary_settings
 from tests.lab.helpers.stacks import HEALTHY, SERVER, TRACEBACK, Run, Stack, ready_rows, run_shell
 from tests.lab.helpers.upgrade_results import running_versions, touched
 from tests.support import ROOT
@@ -40,6 +41,11 @@ MOVED = """\
 import pulumi
 parent = pulumi.ComponentResource("own:index:Platform", "platform")
 moved = lambda name: pulumi.ResourceOptions(parent=parent, aliases={}.get(name))
+"""
+OWN_PROVIDER = """\
+import pulumi_kubernetes
+options = pulumi.ResourceOptions(depends_on=[plane, pool])
+pulumi_kubernetes.Provider("own", kubeconfig=plane.kubeconfig, opts=options)
 """
 OWN_SERVERS = """\
 import pulumi_hcloud as hcloud
@@ -82,6 +88,17 @@ def test_the_workers_scale_from_two_to_three(stack: Stack) -> None:
     stack.up()
 
     assert stack.consistent_nodes() == NODES
+
+
+def test_a_provider_that_depends_on_a_growing_pool_does_not_block_a_target(stack: Stack) -> None:
+    program = stack.project / "__main__.py"
+    text = program.read_text()
+    program.write_text(text.replace("oxide.WorkerPool", "pool = oxide.WorkerPool") + OWN_PROVIDER)
+    with temporary_settings(stack, {"workers": 4}):
+        preview = stack.run("preview", "--target", "**Firewall**")
+    program.write_text(text)
+
+    assert preview.code == 0, preview.text
 
 
 @pytest.mark.parametrize(

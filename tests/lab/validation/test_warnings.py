@@ -1,6 +1,7 @@
 """A warning about a value lasts until an update has applied it. The tests build on each other."""
 
 import re
+import shlex
 from collections.abc import Callable
 
 import pytest
@@ -47,3 +48,16 @@ def test_an_update_without_a_changed_resource_also_ends_a_warning(stack: Stack) 
 
     assert "is ignored" in stack.ok("up", "--yes", "--skip-preview", "--expect-no-changes").text
     assert _warnings(stack.ok("preview", "--expect-no-changes").text) == []
+
+
+def test_the_printed_command_disables_the_default_provider_again(stack: Stack) -> None:
+    stack.ok("config", "set", "--path", "pulumi:disable-default-providers[0]", "aws")
+    (warning,) = _warnings(stack.ok("preview").text)
+    (command,) = re.findall("`pulumi (.+?)`", warning)
+
+    stack.ok(*shlex.split(command))
+
+    assert _warnings(stack.ok("preview").text) == []
+    with (stack.project / "__main__.py").open("a") as program:
+        program.write('import pulumi_kubernetes\npulumi_kubernetes.core.v1.Namespace("a")\n')
+    assert "Default provider for 'kubernetes' disabled" in stack.run("preview").text

@@ -15,6 +15,7 @@ import pulumi
 import pytest
 import yaml
 
+import oxide_components as oxide
 from oxide_components import Cluster, testing
 from oxide_components.components.machine_config.documents import own_patch
 from oxide_components.engine.properties import load
@@ -184,6 +185,24 @@ def test_a_new_cluster_isolates_trims_and_encrypts_its_volumes_in_every_update()
         )
         assert result.worker_documents.keys() == {"STATE", "EPHEMERAL", ISOLATION, TRIM}
         assert result.worker_documents["EPHEMERAL"]["encryption"]["allowDiscards"]
+
+
+@pytest.mark.parametrize(("version", "is_isolated"), [("v1.14.9", True), ("v1.13.9", False)])
+def test_a_composed_cluster_and_a_pool_with_its_join_follow_the_record(version, is_isolated):
+    def program():
+        parts = {
+            "network": oxide.Network("network"),
+            "firewall": oxide.Firewall("firewall"),
+            "image": oxide.Image("image", {"talos_version": version}),
+            "secrets": oxide.TalosSecrets("secrets"),
+        }
+        plane = oxide.ControlPlane("cp", {**parts, "count": 1})
+        oxide.CiliumRelease("cilium", {"control_plane": plane})
+        oxide.WorkerPool("extra", {"join": plane.join, "count": 1})
+
+    servers = testing.run(program).of_type("hcloud:index/server:Server")
+
+    assert [ISOLATION in server.inputs["userData"] for server in servers] == [is_isolated] * 2
 
 
 @pytest.mark.parametrize("stored", [released, with_first_record])
