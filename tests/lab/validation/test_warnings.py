@@ -52,7 +52,8 @@ def test_an_update_without_a_changed_resource_also_ends_a_warning(stack: Stack) 
 
 def test_the_printed_command_disables_the_default_provider_again(stack: Stack) -> None:
     stack.ok("config", "set", "--path", "pulumi:disable-default-providers[0]", "aws")
-    (warning,) = _warnings(stack.ok("preview").text)
+    # Pulumi prints a warning in its table, and again below it.
+    (warning,) = set(_warnings(stack.ok("preview").text))
     (command,) = re.findall("`pulumi (.+?)`", warning)
 
     stack.ok(*shlex.split(command))
