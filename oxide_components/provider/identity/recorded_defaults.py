@@ -4,7 +4,7 @@ from typing import Final
 
 from oxide_components.provider.machine_config.config_validation import unpacked_profiles
 from oxide_components.settings.checks.combined_patches import by_object, documents_of
-from oxide_components.settings.checks.patch_protections import ENCRYPTS, isolates_workloads
+from oxide_components.settings.checks.patch_protections import isolates_workloads
 from oxide_components.settings.safe_defaults import (
     ENCRYPTED_CLASS,
     ENCRYPTED_DISKS,
@@ -17,6 +17,7 @@ from oxide_components.settings.safe_defaults import (
 )
 
 from .props import IdentityProps
+from .protections import has_encryption_setting
 
 _FIRST_DEFAULTS: Final = (ENCRYPTED_TRAFFIC, ENCRYPTED_DISKS, RETAINED_VOLUMES)
 """What a record without `decided_defaults` covers."""
@@ -43,7 +44,7 @@ def _protections(olds: IdentityProps) -> dict[str, bool]:
     own = documents_of([patch for profile in profiles for patch in profile.own_patches])
     return {
         ENCRYPTED_TRAFFIC: any(profile.has_wireguard for profile in profiles),
-        ENCRYPTED_DISKS: ENCRYPTS["STATE"](own),
+        ENCRYPTED_DISKS: has_encryption_setting(olds.node_profiles),
         ENCRYPTED_CLASS: ENCRYPTED_CLASS in olds.history.split(),
         ISOLATED_WORKLOADS: isolates_workloads(own),
         TRIMMED_FILESYSTEMS: ("FilesystemTrimConfig", "") in by_object(own),
