@@ -1,0 +1,1 @@
+"""The resources that a stack's state records."""

@@ -1,0 +1,27 @@
+"""Builds the states that tests give to the reader."""
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from oxide_components.cluster.state.state import State
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
+
+
+def stored(type_token: str, name: str, below: str = "oxide:index:Cluster", **fields: Any) -> Any:
+    """Return a resource as `pulumi stack export` prints it. `below` is its parent's type."""
+    path = f"{below}${type_token}" if below else type_token
+    urn = f"urn:pulumi:prod::project::{path}::{name}"
+    return {"urn": urn, "type": type_token, "custom": True, **fields}
+
+
+def state_of(*resources: Mapping[str, Any], **deployment: Any) -> State:
+    return State.of_export({"deployment": {"resources": list(resources), **deployment}})
+
+
+def shown(value: Any) -> dict[str, str]:
+    """Return a secret as `--show-secrets` prints it."""
+    return {**SECRET_SIGNATURE, "plaintext": json.dumps(value)}
+
+
+ENCRYPTED = {**SECRET_SIGNATURE, "ciphertext": "v1:abc"}
