@@ -17,6 +17,7 @@ import pulumi_kubernetes as kubernetes
 import pulumiverse_talos as talos
 
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, server_url
+from oxide_components.cluster.addons.metadata_policy import metadata_rules
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import Rule, rules_for
 from oxide_components.common.facts.versions import (
@@ -37,7 +38,6 @@ from oxide_components.components.machine_config.provider_functions import (
     generate_config,
     talosconfig,
 )
-from oxide_components.provider.addons.metadata_policy import metadata_rules
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import CiliumModes

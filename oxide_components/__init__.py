@@ -32,6 +32,7 @@ Set `pod_cidr` before you create the cluster. By default, it has room for only 3
 # every run. Only programs need the SDKs of the other providers.
 from typing import TYPE_CHECKING, NoReturn
 
+lazy from oxide_components.cluster.nodes.node_info import NodeInfo
 lazy from oxide_components.components.arguments.spec_types import (
     FirewallSpec,
     ImageSpec,
@@ -74,7 +75,6 @@ lazy from .components.worker_pool import WorkerPool, WorkerPoolSpec
 lazy from .errors import MIGRATION as _MIGRATION
 lazy from .errors import ConfigError, OxideError
 lazy from .programs.program import load_config
-lazy from .provider.nodes.node_info import NodeInfo
 lazy from .settings.cluster_config import ClusterConfig
 
 __all__ = [

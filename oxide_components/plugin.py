@@ -29,6 +29,8 @@ import grpc
 from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
+lazy from oxide_components.cluster.identity import protections
+
 from .common.process.progress import report_to
 from .common.process.watchdog import watch_engine
 from .engine.life_cycle import LifeCycles
@@ -37,7 +39,6 @@ from .engine.properties import Properties
 from .engine.run import Run
 from .engine.servicer import Servicer
 lazy from .programs.languages import construct, package_schema
-lazy from .provider.identity import protections
 lazy from .provider.resource_types import LIFE_CYCLES
 lazy from .provider.teardown import early_refusal, unguarded_destroy
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from lab.node_events import Event
-from oxide_components.provider.nodes.preview.announcement import Effect
+from oxide_components.cluster.nodes.preview.announcement import Effect
 
 _EFFECTS = {
     "reset-begin": Effect.DELETED,

@@ -15,8 +15,8 @@ from lab.errors import LabError
 from oxide_components.commands.state.deployment import resources_of
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
-from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
+from oxide_components.provider.nodes.node import Node
 from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 
 Settings = dict[str, Any]

@@ -11,12 +11,12 @@ from typing import Any
 
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.clients.talos.talosctl import write_private
+from oxide_components.cluster.machine_config.secret_drift import as_secrets_file, secrets_patch
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
-from oxide_components.provider.machine_config.secret_drift import as_secrets_file, secrets_patch
 
 from .advice import for_stack
 from .state.deployment import identities_of

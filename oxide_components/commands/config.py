@@ -8,14 +8,14 @@ from pathlib import Path
 from typing import Final
 
 from oxide_components.clients.talos.talosctl import write_private
+from oxide_components.cluster.machine_config.config_masks import Masks, plain_diff
+from oxide_components.cluster.machine_config.volume_changes import for_running_node
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.components.machine_config.dry_run import DesiredConfig, receiving
 from oxide_components.errors import OxideError, listed
 from oxide_components.own_command import spelled
-from oxide_components.provider.machine_config.config_masks import Masks, plain_diff
-from oxide_components.provider.machine_config.volume_changes import for_running_node
-from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
+from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 from oxide_components.redaction import SECRET_TEXT
 
 from .output.streams import unfiltered_stdout

@@ -16,6 +16,8 @@ from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask, write_private
+from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
+from oxide_components.cluster.backups.etcd_snapshot import take_snapshot
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.versions import (
@@ -29,8 +31,6 @@ from oxide_components.common.formats.user_files import read_text, secrets_proble
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
 from oxide_components.own_command import spelled
-from oxide_components.provider.addons.addon_guard import CSI_DRIVER
-from oxide_components.provider.backups.etcd_snapshot import take_snapshot
 from oxide_components.settings.cluster_config import ClusterConfig
 
 SECRETS: Final = Path("secrets.yaml")

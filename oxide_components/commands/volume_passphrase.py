@@ -8,11 +8,11 @@ from typing import Any
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.talos.talosctl import write_private
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, PASSPHRASE, StackState
+from oxide_components.cluster.storage.kept_volumes import LABEL_SAVED, inherited_volumes
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.teardown.kept_volumes import LABEL_SAVED, inherited_volumes
-from oxide_components.provider.teardown.stack_objects import CLOUD_CLEANUP, PASSPHRASE, StackState
 
 from .output.streams import print_unfiltered
 from .state.accounts import Accounts

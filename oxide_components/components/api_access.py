@@ -11,6 +11,9 @@ import pulumi
 import pulumiverse_talos as talos
 
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, server_url
+from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.cluster.nodes.node_info import NodeInfo
+from oxide_components.cluster.rotation.keyring import rotated_kubeconfig, without_rotation
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.component import (
     apply_all,
@@ -24,10 +27,7 @@ from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
-from oxide_components.provider.nodes.node_info import NodeInfo
-from oxide_components.provider.rotation.keyring import rotated_kubeconfig, without_rotation
 
 from .api_load_balancer import ApiLoadBalancer
 from .servers.control_planes import PlannedControlPlanes

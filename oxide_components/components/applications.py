@@ -12,13 +12,13 @@ import pulumi_kubernetes as kubernetes
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import is_for_cluster, with_server
+from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.recorded_state import recorded_state
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.bootstrap.fail_over import first_ready
 
 from .guards.unsettled_restore import unless_unsettled
 
@@ -66,7 +66,7 @@ class Applications:
             self.scope.name("applications"),
             kubeconfig=kubeconfig.apply(lambda values: with_server(*values)),
             cluster_identifier=identifier,
-            # For a later refresh during an outage. See `provider/bootstrap/fail_over`.
+            # For a later refresh during an outage. See `cluster/bootstrap/fail_over`.
             skip_update_unreachable=server.apply(bool),
             opts=self.scope.options(ignore_changes=["clusterIdentifier"]),
         )

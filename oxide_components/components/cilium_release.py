@@ -15,6 +15,8 @@ import pulumi_kubernetes as kubernetes
 # The SDK would import this module when it registers the first policy, while the whole run waits.
 import pulumi_kubernetes.meta.v1.outputs
 
+from oxide_components.cluster.addons.definitions import once_defined
+from oxide_components.cluster.addons.metadata_policy import metadata_rules
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of
 from oxide_components.engine.component import child_options, computed, with_run_error
@@ -22,9 +24,7 @@ from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.errors import MIGRATION, Problem, refuse
-from oxide_components.provider.addons.definitions import once_defined
 from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
-from oxide_components.provider.addons.metadata_policy import metadata_rules
 from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of

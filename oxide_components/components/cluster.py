@@ -7,6 +7,8 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.clients.hetzner.account import Account, account_of
+from oxide_components.cluster.hetzner.ownership import labelled
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts import naming
 from oxide_components.components.servers.join import JoinArgs
 from oxide_components.engine.component import with_run_error
@@ -14,8 +16,6 @@ from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.resource import with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.engine.stack_traces import without_stack_traces
-from oxide_components.provider.hetzner.ownership import labelled
-from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 

@@ -3,7 +3,7 @@ Declares the servers of a group of workers.
 
 `WorkerPool.declare` generates each worker's machine config from `TalosSecrets`, and passes it to a
 Hetzner server as `user_data` (`servers/nodes`). Each server depends on the `Roster`, which drains
-and resets a worker before Pulumi deletes its server (`provider/nodes/resources/roster`).
+and resets a worker before Pulumi deletes its server (`provider/nodes/roster`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,13 +11,13 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.cluster.hetzner.custom_labels import with_custom
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts import naming
 from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.stack_traces import without_stack_traces
-from oxide_components.provider.hetzner.custom_labels import with_custom
-from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.outputs import hetzner_labels
 
 from .arguments.spec_types import WorkerPoolSettings

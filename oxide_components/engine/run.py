@@ -27,6 +27,6 @@ class Run:
     _instances: dict[tuple[type, str], Any] = field(default_factory=dict, repr=False)
 
     def shared[T](self, kind: type[T], cluster: str = "") -> T:
-        """Return the run's only instance of a class for a cluster. See `provider/run_data`."""
+        """Return the run's only instance of a class for a cluster. See `cluster/run_data`."""
         instance: T = self._instances.setdefault((kind, cluster), kind())
         return instance

@@ -1,5 +1,1 @@
-"""
-Oxide's own resource types and their logic, by subject.
-
-The life cycles run in the provider plugin. Programs and commands import the rest.
-"""
+"""The life cycles of Oxide's resource types, which run in the provider plugin."""

@@ -2,10 +2,12 @@
 
 from typing import Any, Final
 
+from oxide_components.cluster.nodes import older_releases
 from oxide_components.engine.history import PREVIOUS_HISTORY, PreviousHistory
 from oxide_components.engine.life_cycle import LifeCycles
 from oxide_components.engine.resource import Resource
 
+from . import autoscaled_pool, config_check
 from .addons import (
     cloud_nodes,
     existing_classes,
@@ -14,21 +16,19 @@ from .addons import (
     release_drift,
     rollout,
 )
-from .autoscaling import autoscaled_pool
 from .bootstrap import api_gate, bootstrap
 from .hetzner import deletion_resource as deletion
 from .hetzner import image_resource as talos_image
 from .hetzner import server_types, ssh_key
 from .identity import cluster_identity as identity
 from .identity import running_versions
-from .machine_config import config_check
-from .nodes import older_releases, running_kubernetes
-from .nodes.resources import (
+from .nodes import (
     kubernetes_version,
     node,
     node_config,
     replaced_workers,
     roster,
+    running_kubernetes,
 )
 from .rotation import authorities, rotation_pass
 from .teardown import cloud_cleanup, destroy_guard

@@ -8,10 +8,10 @@ from typing import Any, Final
 import pulumi
 from pulumi.runtime import MockCallArgs, MockResourceArgs
 
+from oxide_components.cluster.rotation.keyring import Keyring
 from oxide_components.common.facts import versions
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.mocked import ADDRESS
-from oxide_components.provider.rotation.keyring import Keyring
 from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.safe_defaults import defaults_of_new_cluster
 

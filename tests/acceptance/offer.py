@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 from hcloud import Client
 from hcloud.servers import BoundServer
 
+from oxide_components.cluster.hetzner.firmware import firmware_warning
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.firmware import firmware_warning
 from oxide_components.settings.catalogue import catalogue_of
 
 from .settings import Options

@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 from textwrap import indent
 from typing import Any, NamedTuple
 
+from oxide_components.cluster.hetzner.firmware import firmware_warning
 from oxide_components.plugin import VERSION
-from oxide_components.provider.hetzner.firmware import firmware_warning
 from tests.support.site_requests import Requests
 
 OPEN_QUESTIONS = (

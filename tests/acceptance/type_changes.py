@@ -4,8 +4,8 @@ import re
 
 from hcloud.servers import BoundServer
 
+from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
 from oxide_components.errors import OxideError
-from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
 from .cluster import Cluster
 from .report import TypeChange

@@ -15,14 +15,14 @@ import oxide_components
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl, client_problem
+from oxide_components.cluster.hetzner import image_builder
+from oxide_components.cluster.machine_config import config_diff
+from oxide_components.cluster.machine_config.admin_kubeconfig import admin_kubeconfig
 from oxide_components.commands.recovery import recover
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process import lock, progress
 from oxide_components.engine.command_line import EngineCommand, engine_command
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner import image_builder
-from oxide_components.provider.machine_config import config_diff
-from oxide_components.provider.machine_config.admin_kubeconfig import admin_kubeconfig
 from tests.support.recording import KUBECONFIG
 
 from .cloud import Client

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.nodes.actions import talos_upgrade
+from oxide_components.cluster.nodes.actions import talos_upgrade
 
 from . import fake_talosctl
 from .advice import advice_in

@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from oxide_components.cluster.nodes.actions.config_effect import ConfigEffect
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.actions.config_effect import ConfigEffect
 from tests.support.fakes.nodes.controller_log import JSON_LINE, KUBELET, NO_SCHEME, TYPO, attempt
 
 from .desired_settings import ClusterSpec

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.nodes import journal
+from oxide_components.cluster.nodes import journal
 
 from .advice import Advice, advice_in
 from .desired_settings import Pool

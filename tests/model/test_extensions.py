@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
+from oxide_components.cluster.nodes.preview import changes
 from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
-from oxide_components.provider.nodes.preview import changes
 
 from .advice import advice_in
 from .desired_settings import ClusterSpec, Pool

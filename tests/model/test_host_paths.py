@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.nodes.resources import node as node_resource
+from oxide_components.provider.nodes import node as node_resource
 
 from .advice import advice_in
 from .desired_settings import ClusterSpec, Pool

@@ -6,26 +6,27 @@ from typing import Any
 
 import pytest
 
-from oxide_components.commands.recovery import recover
-from oxide_components.components import rolling_update
-from oxide_components.components.servers import server
-from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner import deletion_refusals
-from oxide_components.provider.nodes import decision, gate, rescheduling
-from oxide_components.provider.nodes import steps as node_steps
-from oxide_components.provider.nodes.actions import (
+from oxide_components.cluster.hetzner import deletion_refusals
+from oxide_components.cluster.nodes import decision, gate
+from oxide_components.cluster.nodes import steps as node_steps
+from oxide_components.cluster.nodes.actions import (
     etcd_membership,
     executor,
     machine_config,
     readiness,
     removed_node,
 )
-from oxide_components.provider.nodes.actions.cluster_node import ClusterNode
-from oxide_components.provider.nodes.actions.managed_node import ManagedNode
-from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.preview.announcement import Effect, PlannedChange
-from oxide_components.provider.nodes.resources import node, roster
-from oxide_components.provider.nodes.servers import Servers
+from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
+from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
+from oxide_components.cluster.nodes.journal import Do
+from oxide_components.cluster.nodes.preview.announcement import Effect, PlannedChange
+from oxide_components.cluster.nodes.servers import Servers
+from oxide_components.cluster.scheduling import rescheduling
+from oxide_components.commands.recovery import recover
+from oxide_components.components import rolling_update
+from oxide_components.components.servers import server
+from oxide_components.errors import OxideError
+from oxide_components.provider.nodes import node, roster
 from tests.support.soak import only_in_soak
 
 from . import program, world

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from oxide_components.clients.kubernetes import drain
-from oxide_components.provider.nodes.actions import rebuild
+from oxide_components.cluster.nodes.actions import rebuild
 
 from . import cloud
 from .desired_settings import ClusterSpec, Pool

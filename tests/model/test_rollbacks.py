@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.nodes.actions import readiness
+from oxide_components.cluster.nodes.actions import readiness
 
 from .advice import advice_in
 from .cloud import GROUP

@@ -1,10 +1,10 @@
-"""Each fact of `provider/run_data/handovers`, in a run that skips its writer as `--target` does."""
+"""Each fact of `cluster/run_data/handovers`, in a run that skips its writer as `--target` does."""
 
 from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.run_data.handovers import Handovers
+from oxide_components.cluster.run_data.handovers import Handovers
 from tests.support.fakes.pulumi.dict_life_cycle import this_run
 
 from .desired_settings import CLUSTER, Pool, node_of

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from oxide_components.provider.backups import etcd_snapshot
-from oxide_components.provider.nodes.resources import node as node_resource
+from oxide_components.cluster.backups import etcd_snapshot
+from oxide_components.provider.nodes import node as node_resource
 
 from .advice import advice_in
 from .desired_settings import ClusterSpec, Pool

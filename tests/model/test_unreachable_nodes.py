@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.provider.nodes.actions import server_type
+from oxide_components.cluster.nodes.actions import server_type
 
 from .advice import advice_in
 from .desired_settings import Pool

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.nodes.actions.removed_node import RemovedNode
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.actions.removed_node import RemovedNode
 
 from .desired_settings import ClusterSpec, Pool
 from .fake_kubernetes import FakeKubernetesApi

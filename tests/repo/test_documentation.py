@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.commands.new.first_settings import first_settings
 from oxide_components.common.facts.versions import (
     CILIUM_KUBERNETES,
@@ -21,7 +22,6 @@ from oxide_components.common.facts.versions import (
     TALOS_KUBERNETES,
 )
 from oxide_components.errors import ConfigError
-from oxide_components.provider.identity.props import IdentityProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.charts import Chart
 from oxide_components.settings.schema.declaration import SECRET, settings_of

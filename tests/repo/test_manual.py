@@ -6,10 +6,10 @@ from functools import cache
 
 import pytest
 
+from oxide_components.cluster.nodes import journal
 from oxide_components.common.facts import firewall_rules, hetzner_limits
 from oxide_components.common.facts.naming import LABEL_KUBERNETES_ATTEMPT
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
-from oxide_components.provider.nodes import journal
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 from tests.support import ROOT

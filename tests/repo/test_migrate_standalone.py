@@ -15,12 +15,12 @@ from typing import Any
 import pytest
 
 from oxide_components import testing
+from oxide_components.cluster.identity.props import IdentityProps
+from oxide_components.cluster.identity.recorded_defaults import recorded_defaults
+from oxide_components.cluster.identity.standalone_state import standalone_refusal
+from oxide_components.cluster.state import stack_objects
 from oxide_components.engine.properties import load
-from oxide_components.provider.identity.props import IdentityProps
-from oxide_components.provider.identity.recorded_defaults import recorded_defaults
-from oxide_components.provider.identity.standalone_state import standalone_refusal
 from oxide_components.provider.resource_types import LIFE_CYCLES
-from oxide_components.provider.teardown import stack_objects
 from scripts import migrate_standalone
 from scripts.migrate_standalone import RefusedError, migrate, name_of, references
 from tests.support import GOLDEN

@@ -14,9 +14,9 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster, WorkerPool
+from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.provider.identity import cluster_identity
-from oxide_components.provider.nodes.resources.roster import Roster, RosterLifeCycle
-from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.nodes.roster import Roster, RosterLifeCycle
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.settings.etcd_snapshots import Bucket
 from tests.support import recording

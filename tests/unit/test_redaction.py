@@ -7,6 +7,9 @@ from requests import RequestException
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.talos.config_errors import Rejection
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.machine_config import config_validation
+from oxide_components.cluster.machine_config.config_masks import Masks
+from oxide_components.cluster.rotation.keyring import Keyring
 from oxide_components.commands.new import account, dependency
 from oxide_components.commands.new import command as new_command
 from oxide_components.commands.new.draft import Draft
@@ -19,9 +22,6 @@ from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.translation import pieces_of
 from oxide_components.errors import ConfigError, OxideError, Problem
 from oxide_components.provider.addons import gateway_api
-from oxide_components.provider.machine_config import config_validation
-from oxide_components.provider.machine_config.config_masks import Masks
-from oxide_components.provider.rotation.keyring import Keyring
 from oxide_components.settings.checks.combined_patches import Document
 from oxide_components.settings.checks.node_profiles import Patch
 from oxide_components.settings.cluster_config import ClusterConfig

@@ -6,6 +6,8 @@ from oxide_components.clients.kubernetes.kubeconfig import Credentials
 from oxide_components.clients.kubernetes.release_objects import ReleaseObject
 from oxide_components.clients.talos.config_errors import Rejection
 from oxide_components.clients.talos.controllers import Failure
+from oxide_components.cluster.nodes.view import NodeView
+from oxide_components.cluster.run_data.handovers import OlderRecord
 from oxide_components.commands.new.account import Lookup
 from oxide_components.commands.new.command import Request
 from oxide_components.commands.new.draft import Draft
@@ -15,8 +17,6 @@ from oxide_components.common.formats.translation import Piece
 from oxide_components.components.machine_config.dry_run import DesiredConfig, Received
 from oxide_components.engine.run import Run
 from oxide_components.errors import Problem
-from oxide_components.provider.nodes.view import NodeView
-from oxide_components.provider.run_data.handovers import OlderRecord
 from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 
 

@@ -9,12 +9,12 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.talos.blocked_address import explanation, probe
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.hetzner.address_swap import unfinished_swaps
+from oxide_components.cluster.hetzner.project import Project, public_address
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.address_swap import unfinished_swaps
-from oxide_components.provider.hetzner.project import Project, public_address
 
 from .finding import Finding, Severity
 from .hetzner import kind_of

@@ -5,11 +5,11 @@ from contextlib import suppress
 from typing import Final
 
 from oxide_components.clients.talos.etcd import NO_SPACE, MemberStatus, Quorum
+from oxide_components.cluster.machine_config.config_diff import documents_by_name
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import listed
-from oxide_components.provider.machine_config.config_diff import documents_by_name
 
 from .finding import Finding, Severity
 

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from oxide_components.cluster.nodes.connection import NO_IMAGES
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
-from oxide_components.provider.nodes.connection import NO_IMAGES
 
 from .etcd import given_up_finding
 from .finding import Finding

@@ -4,12 +4,12 @@ from collections import defaultdict
 from collections.abc import Sequence
 from typing import Final
 
+from oxide_components.cluster.nodes.view import Power
 from oxide_components.commands.state.last_update import LastUpdate
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.commands.terminal import spans
 from oxide_components.errors import listed
-from oxide_components.provider.nodes.view import Power
 
 from .finding import Consequence, Finding
 from .hetzner import is_unrecorded

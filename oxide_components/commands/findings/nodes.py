@@ -13,6 +13,10 @@ from oxide_components.clients.kubernetes.stale_nodes import (
     stale_node_fix,
 )
 from oxide_components.clients.talos.controllers import FIX
+from oxide_components.cluster.identity.protections import has_encryption_setting
+from oxide_components.cluster.machine_config.secret_drift import drift, drift_fix, secrets_patch
+from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
+from oxide_components.cluster.nodes.unreachable import boot_menu_advice
 from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
@@ -25,10 +29,6 @@ from oxide_components.common.facts.firewall_rules import (
 from oxide_components.common.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
 from oxide_components.common.facts.ports import TALOS_API_PORT
 from oxide_components.errors import listed
-from oxide_components.provider.identity.protections import has_encryption_setting
-from oxide_components.provider.machine_config.secret_drift import drift, drift_fix, secrets_patch
-from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
-from oxide_components.provider.nodes.unreachable import boot_menu_advice
 
 from .finding import Finding, Severity
 from .hetzner import NEEDS_OTHERS, fits_disk, is_replaceable, kind_of

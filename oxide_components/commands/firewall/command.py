@@ -7,14 +7,14 @@ from collections.abc import Iterable
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
+from oxide_components.cluster.hetzner import temporary_access
+from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
+from oxide_components.cluster.identity.admin_address import own_address
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.hetzner_limits import MAX_FIREWALLS_PER_SERVER
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.hetzner import temporary_access
-from oxide_components.provider.hetzner.temporary_access import Access, TemporaryFirewalls
-from oxide_components.provider.identity.admin_address import own_address
 
 from .projects import StackProject, projects_of
 

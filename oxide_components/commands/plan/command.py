@@ -7,6 +7,11 @@ from itertools import groupby
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.cluster.identity.props import IdentityProps
+from oxide_components.cluster.nodes.node_props import NodeProps
+from oxide_components.cluster.nodes.older_releases import Repairs
+from oxide_components.cluster.nodes.preview.announcement import Effect
+from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import print_json, print_unfiltered, publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
@@ -24,14 +29,9 @@ from oxide_components.provider.hetzner.deletion_resource import Deletion
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from oxide_components.provider.hetzner.server_types import ServerTypes
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.identity.props import IdentityProps
-from oxide_components.provider.nodes.older_releases import Repairs
-from oxide_components.provider.nodes.preview.announcement import Effect
-from oxide_components.provider.nodes.resources.node import Node
-from oxide_components.provider.nodes.resources.node_config import NodeConfig
-from oxide_components.provider.nodes.resources.node_props import NodeProps
-from oxide_components.provider.nodes.resources.roster import Roster
-from oxide_components.provider.nodes.resources.roster_props import RosterProps
+from oxide_components.provider.nodes.node import Node
+from oxide_components.provider.nodes.node_config import NodeConfig
+from oxide_components.provider.nodes.roster import Roster
 from oxide_components.settings.cost import Span
 
 from .claims import claim_losses

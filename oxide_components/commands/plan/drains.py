@@ -6,12 +6,12 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
+from oxide_components.cluster.nodes.preview.announcement import Effect
+from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.scheduling.rescheduling import Change, Placement, placement
 from oxide_components.commands.output.streams import publishable
 from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.errors import listed
-from oxide_components.provider.nodes.preview.announcement import Effect
-from oxide_components.provider.nodes.rescheduling import Change, Placement, placement
-from oxide_components.provider.nodes.resources.roster_props import RosterProps
 
 from .node_steps import OMITTED, NodeStep
 

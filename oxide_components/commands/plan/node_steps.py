@@ -7,22 +7,19 @@ from functools import cache
 from typing import Final
 
 from oxide_components.clients.talos.etcd import Quorum
+from oxide_components.cluster.nodes.inputs import NodeInputs
+from oxide_components.cluster.nodes.node_props import NodeProps
+from oxide_components.cluster.nodes.preview.announcement import MAY_RESTART, Effect
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.properties import is_known
-from oxide_components.provider.autoscaling.autoscaled_pool import (
-    AutoscaledPool,
-    AutoscaledPoolProps,
-)
-from oxide_components.provider.nodes.inputs import NodeInputs
-from oxide_components.provider.nodes.preview.announcement import MAY_RESTART, Effect
-from oxide_components.provider.nodes.resources.kubernetes_version import (
+from oxide_components.provider.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
+from oxide_components.provider.nodes.kubernetes_version import (
     KubernetesVersion,
     KubernetesVersionProps,
 )
-from oxide_components.provider.nodes.resources.node import Node
-from oxide_components.provider.nodes.resources.node_props import NodeProps
-from oxide_components.provider.nodes.resources.replaced_workers import ReplacedWorkers
-from oxide_components.provider.nodes.resources.roster import Roster
+from oxide_components.provider.nodes.node import Node
+from oxide_components.provider.nodes.replaced_workers import ReplacedWorkers
+from oxide_components.provider.nodes.roster import Roster
 
 from .preview import Preview, Step
 

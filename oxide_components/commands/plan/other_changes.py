@@ -13,7 +13,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.provider.addons.gateway_api import GatewayApi
 from oxide_components.provider.addons.random_secrets import IpsecKey, Passphrase
 from oxide_components.provider.addons.release_drift import ReleaseDrift
-from oxide_components.provider.autoscaling.autoscaled_pool import AutoscaledPool
+from oxide_components.provider.autoscaled_pool import AutoscaledPool
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from oxide_components.provider.hetzner.ssh_key import SshKey

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.access import ClusterAccess
 from oxide_components.commands.diagnose import findings_with_fixes, unattributed_lines
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
@@ -21,7 +22,6 @@ from oxide_components.commands.volumes.losses import settle_restore
 from oxide_components.commands.volumes.unbound import unbound_volumes
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.cluster_access import ClusterAccess
 
 from .consent import agreed_bindings, check_chosen
 from .decision import Binding

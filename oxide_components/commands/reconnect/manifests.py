@@ -4,10 +4,10 @@ import json
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.scheduling import LOCATION
+from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.commands.volumes.unbound import EXCHANGE, UnboundVolume
 from oxide_components.common.formats.paths import value_at
-from oxide_components.provider.addons.addon_guard import CSI_DRIVER
 
 RETAIN: Final = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
 

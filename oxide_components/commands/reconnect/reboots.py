@@ -16,6 +16,10 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.objects import not_ready_reason
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.cluster.bootstrap.restore_label import label_command, write_label
+from oxide_components.cluster.nodes.inputs import ChangeInputs
+from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
@@ -34,10 +38,6 @@ from oxide_components.common.process.progress import (
     wait_until,
 )
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.bootstrap.restore_label import label_command, write_label
-from oxide_components.provider.nodes.inputs import ChangeInputs
-from oxide_components.provider.nodes.local_data import config_reader
-from oxide_components.provider.nodes.rescheduling import Change, placement
 
 from . import traffic
 

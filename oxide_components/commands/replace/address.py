@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
+from oxide_components.cluster.nodes.new_address import NewAddress
+from oxide_components.cluster.nodes.replacement import Target
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.recovery.recover import record_addresses
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.new_address import NewAddress
-from oxide_components.provider.nodes.replacement import Target
 
 from .targets import targets_of
 

@@ -7,6 +7,8 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
+from oxide_components.cluster.nodes.replacement import Loss, Replacement, Target
+from oxide_components.cluster.scheduling.rescheduling import maybe_local_warning
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout
 from oxide_components.commands.plan.preview import next_run
@@ -19,8 +21,6 @@ from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
 from oxide_components.provider.hetzner.server_types import NoTrialServerError
-from oxide_components.provider.nodes.replacement import Loss, Replacement, Target
-from oxide_components.provider.nodes.rescheduling import maybe_local_warning
 from oxide_components.settings.argument_messages import with_arguments
 
 from . import address as replace_address

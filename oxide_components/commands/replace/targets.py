@@ -7,6 +7,18 @@ from typing import Any
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import PRIMARY_IP, SERVER
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.nodes.connection import (
+    DESTROY,
+    RESTORE,
+    fetched_kubeconfig,
+    issued_kubeconfig,
+)
+from oxide_components.cluster.nodes.inputs import inputs_of_server
+from oxide_components.cluster.nodes.node_props import NodeProps
+from oxide_components.cluster.nodes.replacement import Target
+from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.commands.state.accounts import Accounts
 from oxide_components.commands.state.deployment import (
     Resource,
@@ -23,19 +35,7 @@ from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes.connection import (
-    DESTROY,
-    RESTORE,
-    fetched_kubeconfig,
-    issued_kubeconfig,
-)
-from oxide_components.provider.nodes.inputs import inputs_of_server
-from oxide_components.provider.nodes.replacement import Target
-from oxide_components.provider.nodes.resources.node_config import NodeConfigProps
-from oxide_components.provider.nodes.resources.node_props import NodeProps
-from oxide_components.provider.nodes.resources.roster_props import RosterProps
-from oxide_components.provider.run_data.handovers import Handovers
+from oxide_components.provider.nodes.node_config import NodeConfigProps
 from oxide_components.settings.argument_messages import with_arguments
 
 

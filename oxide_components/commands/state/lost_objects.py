@@ -8,10 +8,10 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.api import KINDS, LOAD_BALANCER, PRIMARY_IP, SERVER
+from oxide_components.cluster.hetzner.ownership import by_node
+from oxide_components.cluster.hetzner.project import public_address
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
-from oxide_components.provider.hetzner.ownership import by_node
-from oxide_components.provider.hetzner.project import public_address
 
 from .pending_creates import PARTS, Key, PendingCreate, existing_ids, matched, whole_of
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Final, cast
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
+from oxide_components.cluster.addons.addon_guard import CLOUD_CONTROLLER
 from oxide_components.commands.advice import for_stack
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_CURRENT
@@ -14,7 +15,6 @@ from oxide_components.engine.properties import load
 from oxide_components.engine.resource import FORM
 from oxide_components.engine.shared_credentials import CREDENTIALS
 from oxide_components.errors import Form, OxideError
-from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER
 from oxide_components.settings.argument_messages import with_arguments
 from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition

@@ -8,7 +8,7 @@ does not update the outputs.
 from collections.abc import Mapping
 from typing import Any
 
-from oxide_components.provider.rotation.keyring import (
+from oxide_components.cluster.rotation.keyring import (
     Keyring,
     rotated_kubeconfig,
     rotated_talosconfig,

@@ -23,13 +23,13 @@ from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.controllers import LogFormatError
 from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.cluster.identity.admin_address import stranger_address
+from oxide_components.cluster.nodes.condition_status import unmet_conditions
+from oxide_components.cluster.nodes.health import Health
+from oxide_components.cluster.nodes.view import NodeView
 from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, RecordedNode
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.identity.admin_address import stranger_address
-from oxide_components.provider.nodes.condition_status import unmet_conditions
-from oxide_components.provider.nodes.health import Health
-from oxide_components.provider.nodes.view import NodeView
 from oxide_components.settings.catalogue import Catalogue
 
 from . import verify_leftovers

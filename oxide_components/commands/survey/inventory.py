@@ -17,14 +17,14 @@ from oxide_components.clients.kubernetes.objects import (
     ephemeral_claims_of,
     qualified_name,
 )
+from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
+from oxide_components.cluster.hetzner.ownership import by_node
+from oxide_components.cluster.hetzner.project import Project
 from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.formats.paths import list_at, value_at
-from oxide_components.provider.addons.addon_guard import CSI_DRIVER
-from oxide_components.provider.hetzner.ownership import by_node
-from oxide_components.provider.hetzner.project import Project
 from oxide_components.settings.schema.charts import CsiAddon
 
 from .cluster import THOROUGH_TIMEOUT

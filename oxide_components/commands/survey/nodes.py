@@ -17,14 +17,14 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import may_lack_kubernetes_images, stopped_component
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.clients.talos.volume_status import VolumeStatus
+from oxide_components.cluster.machine_config.config_diff import api_server_tag, summary
+from oxide_components.cluster.nodes.health import Health
+from oxide_components.cluster.nodes.journal import Do
+from oxide_components.cluster.nodes.steps import config_changes, needs_system, needs_type, steps
+from oxide_components.cluster.nodes.view import NodeView, Power
 from oxide_components.commands.state.recorded_cluster import RecordedNode
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
-from oxide_components.provider.machine_config.config_diff import api_server_tag, summary
-from oxide_components.provider.nodes.health import Health
-from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.steps import config_changes, needs_system, needs_type, steps
-from oxide_components.provider.nodes.view import NodeView, Power
 
 _GROUP: Final = 25
 """The maximum number of nodes that one talosctl process queries."""

@@ -17,14 +17,14 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.common.facts import naming
-from oxide_components.errors import OxideError
-from oxide_components.provider.bootstrap.restore_label import (
+from oxide_components.cluster.bootstrap.restore_label import (
     restore_number,
     restore_numbers,
     restore_time,
 )
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.common.facts import naming
+from oxide_components.errors import OxideError
 
 from .cluster import THOROUGH_TIMEOUT
 from .deadlines import TimedTalosctl

@@ -8,11 +8,11 @@ from hcloud import Client
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.api import HetznerObject
 from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.verify_objects import NAME, is_test_balancer, is_test_volume
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.process.progress import log_progress
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.teardown.verify_objects import NAME, is_test_balancer, is_test_volume
 
 LABEL: Final = "oxide/verify"
 NAMESPACE_PATH: Final = f"/api/v1/namespaces/{NAME}"

@@ -11,17 +11,15 @@ from oxide_components.clients.age import WrongKeyError, decrypt
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE
 from oxide_components.clients.kubernetes.kubeconfig import credentials
+from oxide_components.cluster.backups import object_storage
+from oxide_components.cluster.backups.schedule import last_due
+from oxide_components.cluster.backups.stored_snapshot import newest_scheduled
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.naming import ETCD_BACKUP
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
-from oxide_components.provider.backups import object_storage
-from oxide_components.provider.backups.schedule import last_due
-from oxide_components.provider.backups.stored_snapshot import (
-    newest_scheduled,
-)
 from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
 
 from .checks import Check, Result, judged, skipped, unchecked

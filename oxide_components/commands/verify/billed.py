@@ -10,13 +10,13 @@ from oxide_components.clients.downloads import download
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.api import STORAGE_CLASSES
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.cluster.hetzner.verify_objects import NAME, balancer_name
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH, network_id
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.process.progress import WaitTimeoutError, wait_until
 from oxide_components.errors import listed
-from oxide_components.provider.teardown.verify_objects import NAME, balancer_name
 
 from . import scripts
 from .checks import Check, Result, judged, skipped

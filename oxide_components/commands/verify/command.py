@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.output.streams import print_json
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
@@ -16,7 +17,6 @@ from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.user_files import private_keys
 from oxide_components.common.process.progress import is_interrupted, log_progress, on_terminal
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown.verify_objects import NAME
 from oxide_components.redaction import without_credentials
 
 from . import backup, billed, machines, network

@@ -11,10 +11,10 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.clients.talos.volume_status import VolumeStatus, volumes_of
+from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
-from oxide_components.provider.machine_config.volume_changes import encrypted_volumes
 
 from .checks import Check, Result, judged, skipped, unchecked
 

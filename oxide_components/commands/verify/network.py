@@ -4,10 +4,10 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from oxide_components.cluster.addons.metadata_policy import METADATA_ADDRESS
+from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
-from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS
-from oxide_components.provider.teardown.verify_objects import NAME
 
 from . import scripts
 from .checks import Check, Result, Status, judged, skipped, unchecked

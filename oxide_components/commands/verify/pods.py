@@ -7,6 +7,7 @@ from http import HTTPStatus
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi, refusal_text
+from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.survey.verify_leftovers import LABEL, NAMESPACE_PATH
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.process.progress import (
@@ -15,7 +16,6 @@ from oxide_components.common.process.progress import (
     wait_until,
 )
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.teardown.verify_objects import NAME
 
 START_TIMEOUT: Final = 90.0
 

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Final, NamedTuple
 
-from oxide_components.provider.teardown.verify_objects import NAME
+from oxide_components.cluster.hetzner.verify_objects import NAME
 
 PORT: Final = 8080
 

@@ -7,12 +7,12 @@ from http import HTTPStatus
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, refusal_text
 from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
 from oxide_components.clients.talos import blocked_address
+from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.verify_leftovers import LABEL, NAMESPACE_PATH
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.process.progress import comes_true
-from oxide_components.provider.teardown.verify_objects import NAME
 
 from . import scripts
 from .checks import Check, Result, judged, unchecked

@@ -4,9 +4,9 @@ import re
 
 from oxide_components.clients.kubernetes.drain import has_controller
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.cluster.storage.lost_objects import GENERATED_SUFFIX
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import listed
-from oxide_components.provider.bootstrap.lost_objects import GENERATED_SUFFIX
 
 from .unbound import UnboundVolume
 

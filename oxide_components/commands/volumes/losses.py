@@ -2,9 +2,9 @@
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.storage.lost_objects import lost_objects, record_settlement
 from oxide_components.commands.survey.outdated_workers import last_restore_number
-from oxide_components.provider.bootstrap.lost_objects import lost_objects, record_settlement
-from oxide_components.provider.hetzner.project import Project
 
 from .bindings import binding_obstacle
 from .comparison import Comparison

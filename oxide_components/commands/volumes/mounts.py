@@ -8,9 +8,9 @@ from oxide_components.clients.kubernetes.drain import is_finished
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.services import node_of
 from oxide_components.clients.kubernetes.stale_nodes import is_stale
+from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at
-from oxide_components.provider.addons.addon_guard import CSI_DRIVER
 
 from .comparison import Comparison, claim_of
 

@@ -8,9 +8,9 @@ from typing import Final
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.cluster.storage.lost_objects import SHORTEST_SHORTENED, labelled_claim
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
-from oxide_components.provider.bootstrap.lost_objects import SHORTEST_SHORTENED, labelled_claim
 
 from .comparison import Comparison
 

@@ -17,12 +17,12 @@ import pulumi_kubernetes as kubernetes
 import yaml
 
 from oxide_components.clients.kubernetes.objects import NETWORK_NOT_READY
+from oxide_components.cluster.autoscaling.autoscaler_groups import NODE_LIMIT
+from oxide_components.cluster.autoscaling.expected_node import ARCHITECTURES, TYPE_LABELS
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.engine.component import apply_all
-from oxide_components.provider.autoscaling.autoscaler_groups import NODE_LIMIT
-from oxide_components.provider.autoscaling.expected_node import ARCHITECTURES, TYPE_LABELS
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.schema.settings import WorkerPoolConfig
 

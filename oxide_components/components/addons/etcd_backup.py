@@ -8,11 +8,11 @@ from typing import Any, Final
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.cluster.addons.definitions import once_defined
 from oxide_components.common.facts.naming import ETCD_BACKUP, ETCD_BACKUP_ROLE
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.facts.versions import TALOS_BACKUP_IMAGE
 from oxide_components.engine.component import computed
-from oxide_components.provider.addons.definitions import once_defined
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import Bucket, bucket_of
 from oxide_components.settings.outputs import input_of

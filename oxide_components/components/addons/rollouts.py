@@ -6,6 +6,8 @@ from typing import Any
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.addons.rollout import (
@@ -14,8 +16,6 @@ from oxide_components.provider.addons.rollout import (
     RolloutBaselineProps,
     RolloutProps,
 )
-from oxide_components.provider.cluster_access import ClusterAccess
-from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .credentials import fingerprint

@@ -8,6 +8,15 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
+from oxide_components.cluster.addons.chart_objects import (
+    APPROVER_BINDING,
+    ChartObject,
+    chart_objects,
+)
+from oxide_components.cluster.addons.needed_crds import needed_crds
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.naming import (
     CERTIFICATE_APPROVER,
@@ -25,19 +34,10 @@ from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import reads_stack
 from oxide_components.own_command import spelled
-from oxide_components.provider.addons.addon_guard import CLOUD_CONTROLLER, CSI, ENCRYPTION
-from oxide_components.provider.addons.chart_objects import (
-    APPROVER_BINDING,
-    ChartObject,
-    chart_objects,
-)
 from oxide_components.provider.addons.cloud_nodes import CloudNodes, CloudNodesProps
 from oxide_components.provider.addons.existing_classes import ExistingClasses, ExistingClassesProps
-from oxide_components.provider.addons.needed_crds import needed_crds
 from oxide_components.provider.addons.random_secrets import Passphrase, PassphraseProps
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftProps
-from oxide_components.provider.cluster_access import ClusterAccess
-from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.chart_lists import (
     storage_classes,
     with_reclaim_policies,

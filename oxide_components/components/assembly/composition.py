@@ -12,13 +12,13 @@ from weakref import WeakKeyDictionary
 import pulumi
 
 from oxide_components.clients.hetzner.account import account_of
+from oxide_components.cluster.hetzner.ownership import labelled
 from oxide_components.components.base.operations import Operations
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.worker_pool import WorkerPool, open_control_plane
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_end import keeping_error, running_task
-from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.settings.outputs import hetzner_labels
 
 from .context import Assembly

@@ -8,6 +8,7 @@ from typing import Any
 import pulumi
 
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.components.addons.wiring import Addons, guarded_addons
 from oxide_components.components.api_load_balancer import ApiLoadBalancer
 from oxide_components.components.control_plane import ControlPlane
@@ -24,7 +25,6 @@ from oxide_components.errors import Problem
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from oxide_components.provider.hetzner.ssh_key import SshKey
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 from oxide_components.settings.schema.settings import WorkerPoolConfig

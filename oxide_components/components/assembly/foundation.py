@@ -6,6 +6,8 @@ from typing import cast
 
 import pulumi
 
+from oxide_components.cluster.identity.admin_address import current_cidr
+from oxide_components.cluster.identity.temporary_address import lasting_cidr
 from oxide_components.common.facts.firewall_rules import normalise
 from oxide_components.components.api_load_balancer import ApiLoadBalancer
 from oxide_components.components.servers.image_selection import NO_IMAGE, Images, given_images
@@ -20,8 +22,6 @@ from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded
 from oxide_components.provider.hetzner.image_resource import TalosImage, TalosImageProps
 from oxide_components.provider.hetzner.ssh_key import SshKey, SshKeyProps
-from oxide_components.provider.identity.admin_address import current_cidr
-from oxide_components.provider.identity.temporary_address import lasting_cidr
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of

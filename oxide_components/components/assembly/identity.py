@@ -10,8 +10,8 @@ from oxide_components.common.process.progress import fact_text
 from oxide_components.components.machine_config.secret_patch_gate import generate_after
 from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.properties import cast_input
+from oxide_components.provider.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import after_outputs, hetzner_labels
 from oxide_components.settings.safe_defaults import choices, unsuitable_defaults

@@ -5,13 +5,13 @@ from functools import partial
 
 import pulumi
 
+from oxide_components.cluster.hetzner.ownership import stack_label
+from oxide_components.cluster.identity.admin_address import warn_of_new_address
+from oxide_components.cluster.identity.temporary_address import temporary_cidrs
+from oxide_components.cluster.nodes.node_info import node_table
 from oxide_components.components.servers.join import for_export
 from oxide_components.engine.component import none_if_skipped
-from oxide_components.provider.hetzner.ownership import stack_label
-from oxide_components.provider.identity.admin_address import warn_of_new_address
 from oxide_components.provider.identity.running_versions import RunningVersions
-from oxide_components.provider.identity.temporary_address import temporary_cidrs
-from oxide_components.provider.nodes.node_info import node_table
 from oxide_components.settings.outputs import pending_paths
 
 from . import resource_args

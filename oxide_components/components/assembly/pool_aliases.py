@@ -7,8 +7,8 @@ from typing import Any
 import pulumi
 
 from oxide_components.engine.component import computed
-from oxide_components.provider.nodes.resources.node import Node
-from oxide_components.provider.nodes.resources.node_config import NodeConfig
+from oxide_components.provider.nodes.node import Node
+from oxide_components.provider.nodes.node_config import NodeConfig
 
 
 def following(pools: Sequence[Any]) -> pulumi.ResourceOptions:

@@ -9,6 +9,9 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.hetzner.ownership import stack_label
+from oxide_components.cluster.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.common.facts.rotation import Stage
 from oxide_components.components.machine_config.provider_functions import (
     ClientConfiguration,
@@ -19,15 +22,12 @@ from oxide_components.engine.component import apply_all, none_if_unknown, unknow
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
-from oxide_components.provider.cluster_access import ClusterAccess
-from oxide_components.provider.hetzner.ownership import stack_label
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.rotation.authorities import (
     Authorities,
     AuthoritiesProps,
     first_keyring,
 )
-from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.provider.rotation.rotation_pass import RotationPass, RotationPassProps
 from oxide_components.settings.cluster_config import ClusterConfig
 

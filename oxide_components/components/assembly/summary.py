@@ -10,11 +10,11 @@ from typing import Any
 import pulumi
 from pulumi.runtime import get_root_resource
 
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.component import none_if_skipped, none_if_unknown
 from oxide_components.errors import counted, listed
 from oxide_components.own_command import command
-from oxide_components.provider.nodes.node_info import NodeInfo
 from oxide_components.settings.policy import never_failing
 
 

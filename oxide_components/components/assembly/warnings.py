@@ -13,12 +13,12 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.cluster.identity import protections
+from oxide_components.cluster.identity.desired_versions import untested_warnings
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.history import previous_history
 from oxide_components.engine.wording import worded
 from oxide_components.errors import Problem
-from oxide_components.provider.identity import protections
-from oxide_components.provider.identity.desired_versions import untested_warnings
 from oxide_components.redaction import SECRET_TEXT
 from oxide_components.settings.checks.all_checks import default_warnings
 from oxide_components.settings.cluster_config import ClusterConfig

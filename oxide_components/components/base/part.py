@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Self, get_origin
 
 import pulumi
 
+from oxide_components.cluster.hetzner.ownership import labelled
 from oxide_components.components.guards.provider_dependencies import watch_provider_dependencies
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.program_end import at_program_end
-from oxide_components.provider.hetzner.ownership import labelled
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 
 from .provider_modules import load_provider_modules

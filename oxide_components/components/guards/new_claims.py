@@ -7,9 +7,9 @@ from typing import Final
 
 import pulumi
 
+from oxide_components.cluster.storage.lost_objects import GENERATED_SUFFIX
+from oxide_components.cluster.storage.waiting_volumes import WaitingVolume
 from oxide_components.common.formats.paths import list_at, value_at
-from oxide_components.provider.bootstrap.lost_objects import GENERATED_SUFFIX
-from oxide_components.provider.bootstrap.waiting_volumes import WaitingVolume
 
 _OTHER_NAME: Final = (
     "Pulumi would generate a new name for {resource}, which would then get an empty volume instead "

@@ -5,12 +5,12 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.cluster.hetzner.ownership import belongs
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.rotation import PAGE
 from oxide_components.engine.component import title_of
 from oxide_components.engine.recorded_state import State, alias_advice, recorded_state
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
-from oxide_components.provider.hetzner.ownership import belongs
 
 from .moved import existing
 

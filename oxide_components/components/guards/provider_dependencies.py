@@ -15,7 +15,7 @@ from pulumi.runtime import get_root_resource
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.recorded_state import recorded_state
-from oxide_components.provider.nodes.resources.kubernetes_version import KubernetesVersion
+from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 
 
 def watch_provider_dependencies() -> None:

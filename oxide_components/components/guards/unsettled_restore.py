@@ -11,14 +11,14 @@ from functools import cache
 import pulumi
 
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.cluster.bootstrap.restore_label import last_restore
+from oxide_components.cluster.storage.waiting_volumes import WaitingVolume, waiting_volumes
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.run import Run
 from oxide_components.engine.wording import worded_for
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap.api_gate import ApiGate, loss_refusal
-from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
-from oxide_components.provider.bootstrap.restore_label import last_restore
-from oxide_components.provider.bootstrap.waiting_volumes import WaitingVolume, waiting_volumes
 
 from .new_claims import Refusal, claim_pattern, claim_refusal
 

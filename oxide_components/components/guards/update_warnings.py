@@ -13,13 +13,13 @@ from typing import Any, Final
 import pulumi
 
 from oxide_components.clients.hetzner.api import KINDS, SERVER
+from oxide_components.cluster.hetzner.manual_changes import Addition, is_generated, overwritten
+from oxide_components.cluster.hetzner.ownership import belongs
+from oxide_components.cluster.identity import protections
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.engine.wording import worded_for
-from oxide_components.provider.hetzner.manual_changes import Addition, is_generated, overwritten
-from oxide_components.provider.hetzner.ownership import belongs
-from oxide_components.provider.identity import protections
 from oxide_components.settings.policy import only_warns
 
 from .moved import existing

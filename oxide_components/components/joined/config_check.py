@@ -5,6 +5,7 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.cluster.machine_config.config_validation import packed_profiles
 from oxide_components.components.base.part import Part
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.components.machine_config.documents import (
@@ -17,8 +18,7 @@ from oxide_components.components.machine_config.secret_patch_gate import generat
 from oxide_components.engine.component import apply_all
 from oxide_components.engine.own_process import exit_on_interrupt
 from oxide_components.engine.properties import cast_input, dump, load
-from oxide_components.provider.machine_config.config_check import ConfigCheck, ConfigCheckProps
-from oxide_components.provider.machine_config.config_validation import packed_profiles
+from oxide_components.provider.config_check import ConfigCheck, ConfigCheckProps
 from oxide_components.settings.checks.node_profiles import NodeProfile, named_patches
 
 

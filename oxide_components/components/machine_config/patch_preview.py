@@ -10,7 +10,7 @@ from collections.abc import Collection, Sequence
 
 import pulumi
 
-from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
+from oxide_components.cluster.machine_config.throwaway_secrets import throwaway_secrets
 
 from .provider_functions import MachineSecrets, generate_config
 

@@ -12,6 +12,7 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.components.machine_config import dry_run, provider_functions
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
@@ -26,7 +27,6 @@ from oxide_components.components.machine_config.given_patches import GivenPatche
 from oxide_components.engine.component import apply_all, computed
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import dump, load
-from oxide_components.provider.nodes.node_info import NodeInfo
 
 from .server import ServerPool
 

@@ -13,6 +13,10 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.clients.hetzner.error_causes import is_missing_server
+from oxide_components.cluster.hetzner.attachment import ServerDrift
+from oxide_components.cluster.hetzner.custom_labels import Labels, with_custom
+from oxide_components.cluster.hetzner.ownership import with_stack_label, with_uid_label
+from oxide_components.cluster.hetzner.user_data import user_data
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode, recreation_command
 from oxide_components.components.base.part import Part
@@ -29,12 +33,8 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded_for
 from oxide_components.own_command import spelled
-from oxide_components.provider.hetzner.attachment import ServerDrift
-from oxide_components.provider.hetzner.custom_labels import Labels, with_custom
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion, DeletionProps
-from oxide_components.provider.hetzner.ownership import with_stack_label, with_uid_label
 from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
-from oxide_components.provider.hetzner.user_data import user_data
 
 from .retention import retention
 from .transformations import TransformedGroup, TransformedServer

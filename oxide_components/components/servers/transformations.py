@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import pulumi
 
+from oxide_components.cluster.hetzner.custom_labels import Labels, without_reserved
 from oxide_components.common.facts.naming import LABEL_UID, is_reserved_label
 from oxide_components.common.private_names import require
 from oxide_components.engine.component import apply_all, computed
 from oxide_components.engine.properties import cast_input
 from oxide_components.errors import listed
-from oxide_components.provider.hetzner.custom_labels import Labels, without_reserved
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.declaration import name_of
 

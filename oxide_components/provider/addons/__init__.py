@@ -1,1 +1,1 @@
-"""The resources and checks that prepare, repair and protect the add-ons."""
+"""The resources that prepare, repair and wait for the add-ons."""

@@ -13,11 +13,11 @@ from oxide_components.clients.kubernetes.stale_nodes import (
 )
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.access import ClusterAccess
 from oxide_components.common.process.progress import log_info, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
-from oxide_components.provider.cluster_access import ClusterAccess
 
 UNINITIALISED = "node.cloudprovider.kubernetes.io/uninitialized"
 """The taint that a node has until the cloud controller has initialized it."""

@@ -16,6 +16,7 @@ from oxide_components.clients.kubernetes.api import (
     AdmissionPolicyError,
     KubernetesApi,
 )
+from oxide_components.cluster.addons.definitions import DEFINITIONS, missing_reason
 from oxide_components.common.facts.versions import parse
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import list_at, value_at
@@ -26,8 +27,6 @@ from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.redaction import redacted, without_credentials
 from oxide_components.settings.checks.manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
-
-from .definitions import DEFINITIONS, missing_reason
 
 _VERSION: Final = "gateway.networking.k8s.io/bundle-version"
 _CHANNEL: Final = "gateway.networking.k8s.io/channel"

@@ -13,21 +13,20 @@ import pulumi
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
-from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties, Secret, record
-from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.teardown.kept_volumes import (
+from oxide_components.cluster.addons.addon_guard import uses_passphrase
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, read_stack_state
+from oxide_components.cluster.storage.kept_volumes import (
     deletes_volumes,
     deletion_advice,
     kept_volumes,
     passphrase_refusal,
 )
-from oxide_components.provider.teardown.stack_objects import CLOUD_CLEANUP, read_stack_state
-
-from .addon_guard import uses_passphrase
+from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import Properties, Secret, record
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError
 
 _LOOK_UP = (
     f"/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3D{ENCRYPTION_SECRET}"

@@ -13,15 +13,14 @@ from oxide_components.clients.kubernetes.release_objects import (
     ReleaseObject,
     release_objects,
 )
+from oxide_components.cluster.addons.chart_objects import ChartObject, conflicts
+from oxide_components.cluster.addons.definitions import DEFINITIONS
+from oxide_components.cluster.addons.needed_crds import NeededCrd
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
-
-from .chart_objects import ChartObject, conflicts
-from .definitions import DEFINITIONS
-from .needed_crds import NeededCrd
 
 
 @record

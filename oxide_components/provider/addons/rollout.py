@@ -21,18 +21,17 @@ from oxide_components.clients.kubernetes.api import (
 from oxide_components.clients.kubernetes.workloads import Workload, system_workloads
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.addons.rollout_advice import incomplete_warning
+from oxide_components.cluster.addons.rollout_nodes import Nodes
+from oxide_components.cluster.addons.rollout_wait import ADDON_TIMEOUT, FAILURE_TIMEOUT, RolloutWait
+from oxide_components.cluster.machine_config.config_diff import changed_keys
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.process.progress import log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.cluster_access import ClusterAccess
-from oxide_components.provider.machine_config.config_diff import changed_keys
-from oxide_components.provider.run_data.handovers import Handovers
-
-from .rollout_advice import incomplete_warning
-from .rollout_nodes import Nodes
-from .rollout_wait import ADDON_TIMEOUT, FAILURE_TIMEOUT, RolloutWait
 
 Versions = Mapping[str, str]
 """The `Workload.version` of workloads, by UID."""

@@ -1,1 +1,1 @@
-"""Start a cluster: bootstrap or restore etcd, and wait for the Kubernetes API."""
+"""The resources that start a cluster, and wait for its Kubernetes API."""

@@ -15,24 +15,28 @@ from oxide_components.clients.talos.controllers import FailureWatch
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import startup_obstacle
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.cluster.addons.addon_guard import ENCRYPTION, switch_off_refusals
+from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.cluster.bootstrap.declared_claims import declared_claims
+from oxide_components.cluster.bootstrap.fail_over import (
+    ELECTION_TIMEOUT,
+    first_ready,
+    needs_selection,
+    with_selection,
+)
+from oxide_components.cluster.bootstrap.restore_label import last_restore, restore_number
+from oxide_components.cluster.bootstrap.restored_objects import delete_stale_objects
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.nodes.connection import missing_images_advice
+from oxide_components.cluster.nodes.polling import no_server_reason, wait_for
+from oxide_components.cluster.storage.lost_objects import lost_objects
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.addons.addon_guard import ENCRYPTION, switch_off_refusals
 from oxide_components.provider.addons.random_secrets import passphrase_loss
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes.connection import missing_images_advice
-from oxide_components.provider.nodes.polling import no_server_reason, wait_for
-
-from .api_gate_props import ApiGateProps
-from .declared_claims import declared_claims
-from .fail_over import ELECTION_TIMEOUT, first_ready, needs_selection, with_selection
-from .lost_objects import lost_objects
-from .restore_label import last_restore, restore_number
-from .restored_objects import delete_stale_objects
 
 API_TIMEOUT = 900.0
 """Seconds to wait for the Kubernetes API after the etcd bootstrap, including image pulls."""

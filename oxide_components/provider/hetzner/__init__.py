@@ -1,1 +1,1 @@
-"""The cluster's resources at Hetzner: their ownership, images, checks and deletion."""
+"""The resources that create or delete objects at Hetzner."""

@@ -25,6 +25,13 @@ from oxide_components.clients.hetzner.api import (
     unless_gone,
 )
 from oxide_components.clients.hetzner.client import by_id
+from oxide_components.cluster.hetzner.ownership import belongs, is_unlabelled
+from oxide_components.cluster.hetzner.prerequisites import Prerequisites
+from oxide_components.cluster.hetzner.project import REMOVAL_TIMEOUT, Project, wait_for_deletion
+from oxide_components.cluster.hetzner.server_losses import warn_of_losses
+from oxide_components.cluster.run_data.caches import HetznerCache
+from oxide_components.cluster.run_data.deletion_blocks import require_removed
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
@@ -33,14 +40,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.run_data.caches import HetznerCache
-from oxide_components.provider.run_data.deletion_blocks import require_removed
-from oxide_components.provider.run_data.handovers import Handovers
-
-from .ownership import belongs, is_unlabelled
-from .prerequisites import Prerequisites
-from .project import REMOVAL_TIMEOUT, Project, wait_for_deletion
-from .server_losses import warn_of_losses
 
 SUFFIX = "-deletion"
 """

@@ -5,15 +5,19 @@ from dataclasses import replace
 import pulumi
 
 from oxide_components.clients.hetzner.api import client, explained
+from oxide_components.cluster.hetzner.custom_labels import Labels, relabel
+from oxide_components.cluster.hetzner.image_builder import (
+    TalosSource,
+    is_gone,
+    remove_snapshots,
+    talos_snapshot,
+)
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.process.progress import is_interrupted, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.run_data.handovers import Handovers
-
-from .custom_labels import Labels, relabel
-from .image_builder import TalosSource, is_gone, remove_snapshots, talos_snapshot
 
 
 @record

@@ -30,6 +30,14 @@ from oxide_components.clients.hetzner.api import (
     explained,
 )
 from oxide_components.clients.hetzner.client import ACTION_TIMEOUT, by_id
+from oxide_components.cluster.hetzner.ownership import with_uid_label
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.temporary_servers import (
+    LIMIT_EXCEEDED,
+    delete_all,
+    is_delivered,
+    order,
+)
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
@@ -39,10 +47,6 @@ from oxide_components.engine.properties import Properties, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.catalogue import catalogue_of
-
-from .ownership import with_uid_label
-from .project import Project
-from .temporary_servers import LIMIT_EXCEEDED, delete_all, is_delivered, order
 
 TRIAL: Final = "trial"
 

@@ -1,1 +1,1 @@
-"""The immutable settings and versions of a cluster, and the checks that protect them."""
+"""The resources that record a cluster's immutable settings and its versions."""

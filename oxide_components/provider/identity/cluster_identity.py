@@ -8,6 +8,38 @@ import pulumi
 
 from oxide_components.clients.hetzner.api import client
 from oxide_components.clients.talos.talosctl import client_problem
+from oxide_components.cluster.hetzner.image_builder import remove_snapshots
+from oxide_components.cluster.hetzner.ownership import stack_label_in
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
+from oxide_components.cluster.identity.admin_address import (
+    closed_firewall_warning,
+    detect_admin_cidrs,
+)
+from oxide_components.cluster.identity.desired_versions import (
+    skew_refusals,
+    too_old_refusal,
+    version_warnings,
+)
+from oxide_components.cluster.identity.props import IdentityProps
+from oxide_components.cluster.identity.recorded_defaults import recorded_defaults
+from oxide_components.cluster.identity.refusals import (
+    address_conflicts,
+    change_refusal,
+    gateway_api_refusal,
+    lower_generation,
+    omitted_pools_refusal,
+)
+from oxide_components.cluster.identity.standalone_state import standalone_refusal
+from oxide_components.cluster.identity.taken_names import other_stack_warning, taken_refusal
+from oxide_components.cluster.identity.temporary_address import detection_refusal, temporary_cidrs
+from oxide_components.cluster.machine_config.config_validation import (
+    config_refusals,
+    need_refusals,
+    with_default_protections,
+    with_validation_state,
+)
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
@@ -19,39 +51,13 @@ from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
-from oxide_components.provider.hetzner.image_builder import remove_snapshots
-from oxide_components.provider.hetzner.ownership import stack_label_in
-from oxide_components.provider.hetzner.project import Project
 from oxide_components.provider.hetzner.ssh_key import remove_ssh_key
-from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
-from oxide_components.provider.machine_config.config_validation import (
-    config_refusals,
-    need_refusals,
-    with_default_protections,
-    with_validation_state,
-)
-from oxide_components.provider.run_data.handovers import Handovers
 from oxide_components.settings.checks.upgrade_steps import (
     VERSION_SETTINGS,
     cilium_step_problem,
     newer_versions,
 )
 from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
-
-from .admin_address import closed_firewall_warning, detect_admin_cidrs
-from .desired_versions import skew_refusals, too_old_refusal, version_warnings
-from .props import IdentityProps
-from .recorded_defaults import recorded_defaults
-from .refusals import (
-    address_conflicts,
-    change_refusal,
-    gateway_api_refusal,
-    lower_generation,
-    omitted_pools_refusal,
-)
-from .standalone_state import standalone_refusal
-from .taken_names import other_stack_warning, taken_refusal
-from .temporary_address import detection_refusal, temporary_cidrs
 
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):

@@ -20,6 +20,7 @@ import pulumi
 from oxide_components.clients.kubernetes import cilium_agents
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import HelmHistory
+from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts.versions import parse
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
@@ -33,7 +34,6 @@ from oxide_components.engine.properties import (
 )
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.node_info import NodeInfo
 
 from .cluster_identity import ClusterIdentity
 

@@ -1,5 +1,1 @@
-"""
-The life of a node: its updates, repairs, replacement and removal.
-
-Scaling down starts in `resources/roster`, and an update in `resources/node`. Both run `loop`.
-"""
+"""The resources that give nodes their turn: `roster` to leave, and `node` to be updated."""

@@ -20,6 +20,10 @@ from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.machine_config.config_diff import api_server_tag
+from oxide_components.cluster.nodes.connection import missing_images_advice
 from oxide_components.common.facts.naming import (
     LABEL_KUBERNETES,
     LABEL_KUBERNETES_ATTEMPT,
@@ -33,11 +37,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import dump, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.cluster_access import ClusterAccess
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.machine_config.config_diff import api_server_tag
-
-from .connection import missing_images_advice
 
 
 @record

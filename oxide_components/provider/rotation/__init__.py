@@ -1,4 +1,1 @@
-"""
-Rotate the Talos and Kubernetes CAs, and track the progress. A rotation has three steps, called
-passes, and each pass takes one `pulumi up`.
-"""
+"""The resources that rotate the CAs."""

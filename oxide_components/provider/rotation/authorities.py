@@ -24,6 +24,9 @@ import pulumi
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.cluster.hetzner.project import Project, public_address
+from oxide_components.cluster.rotation.keyring import Keyring, rotated_kubeconfig
+from oxide_components.cluster.rotation.progress import is_finished, lagging_reason
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.rotation import PAGE, Pass
 from oxide_components.common.process.progress import log_info, log_warning
@@ -31,10 +34,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.project import Project, public_address
-
-from .keyring import Keyring, rotated_kubeconfig
-from .progress import is_finished, lagging_reason
 
 _EFFECTS: Final = {
     Pass.ACCEPT: (

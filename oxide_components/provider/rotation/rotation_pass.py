@@ -11,15 +11,19 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.restarts import restart_advice
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.rotation.progress import (
+    CONFIG_MAPS,
+    lagging_reason,
+    note_finished,
+    unregistered_reason,
+)
 from oxide_components.common.facts.rotation import PAGE, Pass, Stage
 from oxide_components.common.process.progress import comes_true, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.cluster_access import ClusterAccess
-
-from .progress import CONFIG_MAPS, lagging_reason, note_finished, unregistered_reason
 
 PATIENCE = 15.0
 """

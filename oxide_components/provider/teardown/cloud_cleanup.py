@@ -20,6 +20,17 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.hetzner.api import HetznerError, HetznerObject, noun, unless_gone
 from oxide_components.clients.hetzner.client import ERRORS
+from oxide_components.cluster.hetzner.address_swap import unfinished_swaps
+from oxide_components.cluster.hetzner.deletion_refusals import is_protected
+from oxide_components.cluster.hetzner.project import (
+    REMOVAL_TIMEOUT,
+    Project,
+    autoscaled,
+    remove_server,
+)
+from oxide_components.cluster.hetzner.verify_objects import is_test_balancer
+from oxide_components.cluster.state.stack_objects import read_stack_objects
+from oxide_components.cluster.storage.kept_volumes import kept_volumes
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.process.progress import (
@@ -34,18 +45,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.address_swap import unfinished_swaps
-from oxide_components.provider.hetzner.deletion_refusals import is_protected
-from oxide_components.provider.hetzner.project import (
-    REMOVAL_TIMEOUT,
-    Project,
-    autoscaled,
-    remove_server,
-)
-
-from .kept_volumes import kept_volumes
-from .stack_objects import read_stack_objects
-from .verify_objects import is_test_balancer
 
 DETACH_TIMEOUT = 60.0
 """Seconds to wait for Hetzner to detach a volume from a deleted server."""

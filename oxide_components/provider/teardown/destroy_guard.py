@@ -15,6 +15,32 @@ from hcloud.networks import BoundNetwork
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerObject, Kind
+from oxide_components.cluster.hetzner.deletion_refusals import (
+    is_protected,
+    protection,
+    used_by_others,
+)
+from oxide_components.cluster.hetzner.ownership import belongs
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.verify_objects import is_test_balancer
+from oxide_components.cluster.run_data.handovers import Handovers
+from oxide_components.cluster.state.stack_objects import (
+    CLOUD_CLEANUP,
+    PASSPHRASE,
+    StackObjects,
+    StackState,
+    read_stack_objects,
+    read_stack_state,
+)
+from oxide_components.cluster.storage.kept_volumes import (
+    deletes_volumes,
+    deletion_advice,
+    inherited_volumes,
+    kept_volumes,
+    passphrase_refusal,
+    withdrawn_deletion_refusal,
+)
+from oxide_components.cluster.teardown.missing_objects import missing_objects
 from oxide_components.common.facts import naming
 from oxide_components.common.process.progress import log_info
 from oxide_components.engine.command_line import engine_command
@@ -23,34 +49,8 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.deletion_refusals import (
-    is_protected,
-    protection,
-    used_by_others,
-)
-from oxide_components.provider.hetzner.ownership import belongs
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.run_data.handovers import Handovers
 
 from .cloud_cleanup import ClusterNetwork
-from .kept_volumes import (
-    deletes_volumes,
-    deletion_advice,
-    inherited_volumes,
-    kept_volumes,
-    passphrase_refusal,
-    withdrawn_deletion_refusal,
-)
-from .missing_objects import missing_objects
-from .stack_objects import (
-    CLOUD_CLEANUP,
-    PASSPHRASE,
-    StackObjects,
-    StackState,
-    read_stack_objects,
-    read_stack_state,
-)
-from .verify_objects import is_test_balancer
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """

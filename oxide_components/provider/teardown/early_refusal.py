@@ -12,6 +12,9 @@ import shlex
 from pathlib import Path
 from typing import Final
 
+from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, StackState, read_stack_state
+from oxide_components.cluster.storage.kept_volumes import withdrawn_deletion_refusal
+from oxide_components.cluster.teardown.own_providers import API_GATE, own_provider_refusal
 from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
@@ -22,9 +25,6 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
 from .destroy_guard import DestroyGuard, DestroyGuardProps, destroy_refusal, with_state_advice
-from .kept_volumes import withdrawn_deletion_refusal
-from .own_providers import API_GATE, own_provider_refusal
-from .stack_objects import CLOUD_CLEANUP, StackState, read_stack_state
 
 _CHECKS: Final = {CLOUD_CLEANUP: withdrawn_deletion_refusal, API_GATE: own_provider_refusal}
 

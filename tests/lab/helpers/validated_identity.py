@@ -7,10 +7,10 @@ import pytest
 
 from lab import paths
 from oxide_components.clients.talos import talosctl
+from oxide_components.cluster.machine_config import config_validation
 from oxide_components.components.assembly import resource_args
 from oxide_components.engine.properties import dump
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.machine_config import config_validation
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.safe_defaults import choices
 from tests.support.fakes.pulumi.engine import Engine, FailedError

@@ -22,6 +22,7 @@ from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.nodes.connection import issued_kubeconfig
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
@@ -30,7 +31,6 @@ from oxide_components.common.facts.versions import (
 )
 from oxide_components.engine.compression import PACKED
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.provider.nodes.connection import issued_kubeconfig
 from tests.lab.helpers.stacks import NODE, SERVER, TRACEBACK, Stack, ready_rows, run_shell
 from tests.support import ROOT, recipes
 from tests.support.documented_commands import run_order, runnable

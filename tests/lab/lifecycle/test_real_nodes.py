@@ -10,8 +10,8 @@ import re
 import pytest
 
 from lab.instance import Lab
+from oxide_components.cluster.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from oxide_components.provider.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
 from tests.lab.helpers.documented_restore import (
     age_snapshot,
     restore_commands,

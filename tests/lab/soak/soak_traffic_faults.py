@@ -8,8 +8,8 @@ from datetime import datetime
 
 import pytest
 
+from oxide_components.cluster.nodes.traffic.handover import STEP_TIMEOUT
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
-from oxide_components.provider.nodes.traffic.handover import STEP_TIMEOUT
 from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.sites import (

@@ -13,9 +13,9 @@ from cryptography import x509
 
 from lab import paths
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.cluster.machine_config.config_diff import load_documents
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.components.machine_config.documents import to_patch
-from oxide_components.provider.machine_config.config_diff import load_documents
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import GOLDEN
 from tests.support.ambiguous_yaml import AMBIGUOUS_STRINGS

@@ -20,7 +20,7 @@ VALID = TYPO.replace("pasword", "password")
 POOL = """
 import pulumi
 from oxide_components import WorkerPool
-from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
+from oxide_components.cluster.machine_config.throwaway_secrets import throwaway_secrets
 
 patches = [pulumi.Config("mine").require_secret("patch")]
 join = {{**{join!r}, "machine_secrets": throwaway_secrets(), "config_patches": patches}}

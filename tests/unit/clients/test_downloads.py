@@ -9,8 +9,8 @@ import pytest
 from oxide_components.clients.downloads import _tls_context, download
 from oxide_components.clients.hetzner.api import explained
 from oxide_components.clients.hetzner.client import hetzner_client
+from oxide_components.cluster.identity import admin_address
 from oxide_components.errors import OxideError
-from oxide_components.provider.identity import admin_address
 from tests.support.fakes.servers.serving import serving
 from tests.support.fakes.servers.tls import enable_tls, new_certificate
 

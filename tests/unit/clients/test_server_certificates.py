@@ -16,9 +16,9 @@ from oxide_components.clients import downloads
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.server_names import certificate_names
+from oxide_components.cluster.backups import object_storage
+from oxide_components.cluster.hetzner import image_builder
 from oxide_components.errors import OxideError
-from oxide_components.provider.backups import object_storage
-from oxide_components.provider.hetzner import image_builder
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.servers.object_storage import ACCESS_KEY, REGION, SECRET_KEY, ObjectStorage
 from tests.support.fakes.servers.serving import serving

@@ -14,11 +14,11 @@ from unittest.mock import Mock
 
 import pytest
 
+from oxide_components.cluster.nodes.view import NodeView, Power
 from oxide_components.commands import config
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.components.machine_config.dry_run import SOCKET, DesiredConfig
-from oxide_components.provider.nodes.view import NodeView, Power
 
 _PULUMI = f"""#!{sys.executable} -S
 import json, os, socket, sys

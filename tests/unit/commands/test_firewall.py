@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 from hcloud.firewalls import FirewallResource
 
+from oxide_components.cluster.hetzner import temporary_access
+from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
+from oxide_components.cluster.identity import admin_address
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.command_line import parse
 from oxide_components.commands.dispatch import run_at_hetzner
 from oxide_components.common.facts import naming
-from oxide_components.provider.hetzner import temporary_access
-from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
-from oxide_components.provider.identity import admin_address
 from tests.support.fakes.commands.surveyed_cluster import NAMES, SurveyedCluster
 from tests.support.hetzner_steps import new_server
 

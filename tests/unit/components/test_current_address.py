@@ -15,14 +15,15 @@ from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
+from oxide_components.cluster.identity import admin_address
+from oxide_components.cluster.identity.props import IdentityProps
+from oxide_components.cluster.identity.temporary_address import detection_refusal
 from oxide_components.commands.plan.preview import read
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
-from oxide_components.provider.hetzner.temporary_access import TemporaryFirewalls
-from oxide_components.provider.identity import admin_address, cluster_identity
-from oxide_components.provider.identity.props import IdentityProps
-from oxide_components.provider.identity.temporary_address import detection_refusal
+from oxide_components.provider.identity import cluster_identity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.hetzner_steps import client

@@ -13,10 +13,10 @@ from pulumi.output import Unknown
 import oxide_components as oxide
 from lab.hetzner.testing import TOKEN
 from oxide_components.clients.hetzner.api import KINDS, PLACEMENT_GROUP, SERVER
+from oxide_components.cluster.hetzner.ownership import labelled
+from oxide_components.cluster.nodes import journal
+from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.ownership import labelled
-from oxide_components.provider.nodes import journal
-from oxide_components.provider.run_data.activity import Activity
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import recording
 from tests.support.fakes.nodes.hetzner_server import refused

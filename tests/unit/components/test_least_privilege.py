@@ -5,7 +5,7 @@ import pytest
 import yaml
 
 from oxide_components import Cluster
-from oxide_components.provider.addons.metadata_policy import metadata_rules
+from oxide_components.cluster.addons.metadata_policy import metadata_rules
 from tests.support.composed_cluster import compose
 from tests.support.failed_program import program_failure
 from tests.support.output_arguments import wrapped_arguments

@@ -10,8 +10,8 @@ from hcloud.firewalls import FirewallRule
 
 from oxide_components import Cluster, ClusterConfig
 from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.cluster.identity import admin_address
 from oxide_components.components.guards import update_warnings
-from oxide_components.provider.identity import admin_address
 from tests.support.composed_cluster import ADMINS, compose
 from tests.support.recording import record, resolve
 from tests.support.stack_values import raw

@@ -10,12 +10,9 @@ import pulumi_hcloud as hcloud
 import pytest
 
 import oxide_components as oxide
-from oxide_components.provider.machine_config import config_check
-from oxide_components.provider.machine_config.config_check import (
-    ConfigCheckLifeCycle,
-    ConfigCheckProps,
-)
-from oxide_components.provider.machine_config.config_validation import config_refusals
+from oxide_components.cluster.machine_config.config_validation import config_refusals
+from oxide_components.provider import config_check
+from oxide_components.provider.config_check import ConfigCheckLifeCycle, ConfigCheckProps
 from oxide_components.settings import outputs
 from oxide_components.settings.parsing.report import Report
 from oxide_components.settings.schema.declaration import INPUT, settings_of

@@ -8,11 +8,11 @@ from google.protobuf.json_format import MessageToDict
 from pulumi.runtime import rpc
 
 from oxide_components import Cluster, WorkerPool
+from oxide_components.cluster.machine_config.config_validation import unpacked_profiles
 from oxide_components.common.facts.naming import TYPE_WORKER_POOL
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.servicer import ComponentInputs
 from oxide_components.programs import languages
-from oxide_components.provider.machine_config.config_validation import unpacked_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.composed_cluster import compose
 from tests.support.recording import Recorder, record, resolve

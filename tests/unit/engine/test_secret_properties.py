@@ -17,7 +17,7 @@ from oxide_components.engine.properties import inputs_of
 from oxide_components.engine.resource import Provider
 from oxide_components.engine.servicer import Servicer, _recorded
 from oxide_components.plugin import Components, load_life_cycles
-from oxide_components.provider.nodes.resources.node import Node
+from oxide_components.provider.nodes.node import Node
 from oxide_components.provider.resource_types import RESOURCES
 from oxide_components.provider.rotation.authorities import Authorities
 from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders

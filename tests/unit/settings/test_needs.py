@@ -14,13 +14,10 @@ from lab.hetzner import catalog
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster, testing
+from oxide_components.cluster.machine_config.config_validation import ValidatedProps, need_refusals
 from oxide_components.common.facts import naming
 from oxide_components.components.assembly.warnings import first_history, unmet_needs
 from oxide_components.errors import ConfigError
-from oxide_components.provider.machine_config.config_validation import (
-    ValidatedProps,
-    need_refusals,
-)
 from oxide_components.settings.catalogue import Hetzner
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.pool_layout import groups

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.identity.props import SETTING, IdentityProps
 from oxide_components.errors import ConfigError
-from oxide_components.provider.identity.props import SETTING, IdentityProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.permanent import PERMANENT_PATHS
 from tests.support.bad_settings import BAD

@@ -22,9 +22,9 @@ import pytest
 
 import oxide_components as oxide
 from oxide_components import testing
+from oxide_components.cluster.identity import admin_address
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from oxide_components.common.mocked import is_offline
-from oxide_components.provider.identity import admin_address
 from tests.support import ROOT
 from tests.support.fakes.servers.serving import serving
 from tests.support.recipes import code

@@ -7,11 +7,11 @@ from typing import Final
 
 from oxide_components.clients.hetzner.billing import Billing
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.commands.volumes.unbound import UnboundVolume, released_volumes
-from oxide_components.provider.hetzner.deletion_refusals import is_protected
 
 PAGE: Final = "docs/storage.md#when-a-pvc-is-deleted"
 

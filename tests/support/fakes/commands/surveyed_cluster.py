@@ -13,11 +13,11 @@ from hcloud.server_types import ServerType
 
 from lab.hetzner.testing import TOKEN, send_request
 from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.cluster.machine_config.secret_drift import secrets_patch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.survey import cluster
 from oxide_components.common.facts import naming, versions
 from oxide_components.engine.shared_credentials import CREDENTIALS
-from oxide_components.provider.machine_config.secret_drift import secrets_patch
 from tests.support.certificates import kubeconfig, talosconfig
 from tests.support.fakes.kubernetes.stored_objects import StoredObjects
 from tests.support.fakes.nodes.scripted_talosctl import HANG, failure, output, write_talosctl

@@ -5,10 +5,10 @@ from functools import cache
 from types import SimpleNamespace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.hetzner.project import Project
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process import progress
-from oxide_components.provider.hetzner.project import Project
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
 from tests.support.fakes.kubernetes.workload import Controller

@@ -9,10 +9,11 @@ import pytest
 from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.cluster import access as cluster_access
+from oxide_components.cluster.autoscaling import new_nodes
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
-from oxide_components.provider import cluster_access
-from oxide_components.provider.autoscaling import autoscaled_pool, new_nodes
+from oxide_components.provider import autoscaled_pool
 from tests.support.fakes.nodes.running_cluster import RunningCluster
 
 GROUP = node_group("demo", "worker")

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
 from oxide_components.clients.talos.etcd import Alarm, Member, MemberStatus
+from oxide_components.cluster.nodes.journal import Do, Entry, boot_tag
+from oxide_components.cluster.nodes.view import ClusterView, NodeView, Power
 from oxide_components.common.facts.nodes import WantedNode
-from oxide_components.provider.nodes.journal import Do, Entry, boot_tag
-from oxide_components.provider.nodes.view import ClusterView, NodeView, Power
 
 CONFIG = "version: v1alpha1\nmachine:\n  kubelet: {image: 'kubelet:v1.35.4'}\n"
 THIS_BOOT = boot_tag("boot-1")

@@ -10,19 +10,19 @@ import pytest
 from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.cluster import access as cluster_access
+from oxide_components.cluster.nodes import connection, loop
+from oxide_components.cluster.nodes.actions import etcd_membership, executor, removed_node
+from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
+from oxide_components.cluster.nodes.journal import Do
+from oxide_components.cluster.nodes.preview import removals, restarts
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import Properties, dump
-from oxide_components.provider import cluster_access
-from oxide_components.provider.nodes import connection, loop
-from oxide_components.provider.nodes.actions import etcd_membership, executor, removed_node
-from oxide_components.provider.nodes.actions.managed_node import ManagedNode
-from oxide_components.provider.nodes.journal import Do
-from oxide_components.provider.nodes.preview import removals, restarts
-from oxide_components.provider.nodes.resources import roster, roster_repairs
-from oxide_components.provider.nodes.resources.roster import RosterLifeCycle
-from oxide_components.provider.run_data.handovers import Handovers
+from oxide_components.provider.nodes import roster, roster_repairs
+from oxide_components.provider.nodes.roster import RosterLifeCycle
 from tests.support.fakes.nodes.cluster import FakeCluster, address_of
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, new_run
 

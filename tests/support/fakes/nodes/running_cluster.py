@@ -6,17 +6,17 @@ from typing import Any
 import pytest
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.cluster import access as cluster_access
+from oxide_components.cluster.nodes import config_change, loop
+from oxide_components.cluster.nodes.preview import restarts
+from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process import progress
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, dump, load
-from oxide_components.provider import cluster_access
-from oxide_components.provider.nodes import config_change, loop
-from oxide_components.provider.nodes.preview import restarts
-from oxide_components.provider.nodes.resources import node, node_update
-from oxide_components.provider.nodes.resources.node_config import NodeConfigLifeCycle
-from oxide_components.provider.run_data.activity import Activity
+from oxide_components.provider.nodes import node, node_update
+from oxide_components.provider.nodes.node_config import NodeConfigLifeCycle
 from tests.support.fakes.nodes.cluster import FakeCluster, address_of
 from tests.support.fakes.nodes.hetzner_server import FakeServer
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, new_run, this_run

@@ -6,8 +6,8 @@ from hcloud import APIException
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner.client import hetzner_client, is_permanent
-from oxide_components.provider.hetzner.deletion_refusals import used_by_others
-from oxide_components.provider.hetzner.project import Project
+from oxide_components.cluster.hetzner.deletion_refusals import used_by_others
+from oxide_components.cluster.hetzner.project import Project
 from tests.support.hetzner_steps import client, new_server, wait_for_actions
 
 

@@ -5,7 +5,7 @@ import pytest
 from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.clients.kubernetes.helm_history import HelmHistory
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of, delete_with_pods
-from oxide_components.provider.autoscaling import autoscaler_groups
+from oxide_components.cluster.autoscaling import autoscaler_groups
 from tests.support.fakes.kubernetes.stored_objects import NODES, SYSTEM, StoredObjects
 
 

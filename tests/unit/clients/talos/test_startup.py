@@ -12,10 +12,10 @@ from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import startup_obstacle, stopped_component
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import api_gate
-from oxide_components.provider.bootstrap.api_gate_props import ApiGateProps
 from tests.support.fakes.nodes.cluster import service_text
 from tests.support.fakes.nodes.controller_log import KUBELET, attempt
 from tests.support.recording import KUBECONFIG

@@ -10,6 +10,8 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
+from oxide_components.cluster.nodes.replacement import Loss
+from oxide_components.cluster.scheduling.rescheduling import Placement
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.replace import command as replace_command
@@ -18,8 +20,6 @@ from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.process.progress import comes_true
 from oxide_components.engine.compression import pack
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.replacement import Loss
-from oxide_components.provider.nodes.rescheduling import Placement
 from tests.support import ROOT
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY, SECRETS
 from tests.support.previews import FOLDER

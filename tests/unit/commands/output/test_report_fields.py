@@ -2,6 +2,7 @@
 
 import pytest
 
+from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.output import streams
 from oxide_components.commands.output.secret_mask import SecretMask
@@ -13,7 +14,6 @@ from oxide_components.commands.plan.preview import read
 from oxide_components.commands.survey import workloads
 from oxide_components.commands.verify.checks import Check, Result, Status
 from oxide_components.commands.verify.report import Report
-from oxide_components.provider.nodes.preview.announcement import Effect
 from tests.support.fakes.kubernetes.scheduling import node_object, pod_object
 from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
 from tests.support.previews import FOLDER

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from oxide_components.clients.pulumi_errors import PulumiError
+from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan.command import Plan, as_text, plan_of
 from oxide_components.commands.plan.other_changes import OtherChange
 from oxide_components.commands.plan.preview import read
 from oxide_components.commands.state.stack import PulumiCli
-from oxide_components.provider.nodes.preview.announcement import Effect
 from tests.support.previews import FOLDER, SETTINGS
 
 CONTROL_PLANES = ["lab-cp-1", "lab-cp-2", "lab-cp-3"]

@@ -3,11 +3,11 @@
 import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.nodes.preview.announcement import Effect
+from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.commands.plan.drains import drain_obstacles
 from oxide_components.commands.plan.node_steps import NodeStep
 from oxide_components.common.facts.nodes import PlannedNode
-from oxide_components.provider.nodes.preview.announcement import Effect
-from oxide_components.provider.nodes.resources.roster_props import RosterProps
 
 WAIT = "The drain of worker-1 will wait for pods in namespace shop: blocked"
 

@@ -8,12 +8,12 @@ from hcloud.load_balancers import LoadBalancerTarget
 
 from oxide_components import testing
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.bootstrap import declared_claims
+from oxide_components.cluster.state.stack_objects import StackState
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.components.guards import unsettled_restore
 from oxide_components.components.guards.unsettled_restore import unless_unsettled
-from oxide_components.provider.bootstrap import declared_claims
 from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.teardown.stack_objects import StackState
 from tests.support.fakes.kubernetes.shop import FIRST, NAME, PVS, SECOND
 from tests.support.fakes.pulumi.dict_life_cycle import this_run
 from tests.support.fakes.pulumi.engine import Engine, FailedError

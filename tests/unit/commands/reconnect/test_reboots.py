@@ -17,13 +17,13 @@ from oxide_components.clients.hetzner import clock as hetzner_clock
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import TalosError
+from oxide_components.cluster.bootstrap import restore_label
+from oxide_components.cluster.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps
 from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
 from oxide_components.commands.state.deployment import SECRET_SIGNATURE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from oxide_components.engine.run import Run
-from oxide_components.provider.bootstrap import restore_label
-from oxide_components.provider.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY
 from tests.support.fakes.kubernetes.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
 from tests.support.fakes.kubernetes.stored_objects import LEASES, NODES

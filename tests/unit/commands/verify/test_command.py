@@ -16,13 +16,13 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.cluster.backups.schedule import last_due
 from oxide_components.commands.survey import verify_leftovers
 from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH
 from oxide_components.commands.verify import billed
 from oxide_components.commands.verify.checks import Check
 from oxide_components.commands.verify.pods import Namespace
 from oxide_components.common.process import progress
-from oxide_components.provider.backups.schedule import last_due
 from tests.support.etcd_files import etcd_data, etcd_snapshot
 from tests.support.fakes.commands.surveyed_cluster import NAMES
 from tests.support.fakes.commands.verified_cluster import NO_RESPONSE, VerifiedCluster

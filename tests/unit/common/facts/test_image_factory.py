@@ -3,8 +3,8 @@
 import pytest
 
 from lab.hetzner import rescue
+from oxide_components.cluster.hetzner.image_builder import TalosSource
 from oxide_components.common.facts.image_factory import installer_image, schematic_id, schematic_of
-from oxide_components.provider.hetzner.image_builder import TalosSource
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.stack_values import raw
 

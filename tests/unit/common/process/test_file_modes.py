@@ -4,9 +4,9 @@ import os
 
 import pytest
 
+from oxide_components.cluster.machine_config.config_validation import _MAX_OPEN_FILES, _Validator
 from oxide_components.common.process.lock import cluster_lock, keep_others_waiting
 from oxide_components.common.process.private_files import scratch_directory
-from oxide_components.provider.machine_config.config_validation import _MAX_OPEN_FILES, _Validator
 
 
 @pytest.fixture(autouse=True)

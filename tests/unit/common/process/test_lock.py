@@ -10,11 +10,11 @@ from typing import IO
 
 import pytest
 
+from oxide_components.cluster import access as cluster_access
+from oxide_components.cluster.access import ClusterAccess
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process import lock
 from oxide_components.errors import OxideError
-from oxide_components.provider import cluster_access
-from oxide_components.provider.cluster_access import ClusterAccess
 
 # All test runs on this machine share the directory of the locks.
 TESTED, OTHER = (f"{name} by {os.getpid()}" for name in ("tested", "other"))

@@ -15,9 +15,9 @@ from pulumi.runtime.proto import engine_pb2_grpc
 from oxide_components.clients.hetzner import rescue_system
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos import talosctl
+from oxide_components.cluster.nodes.polling import wait_for
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.provider.nodes.polling import wait_for
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.clock import Clock
 

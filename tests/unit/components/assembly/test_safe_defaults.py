@@ -17,6 +17,9 @@ import yaml
 
 import oxide_components as oxide
 from oxide_components import Cluster, testing
+from oxide_components.cluster.identity.props import IdentityProps
+from oxide_components.cluster.machine_config.config_validation import config_refusals, need_refusals
+from oxide_components.cluster.machine_config.volume_changes import with_encryption_of
 from oxide_components.components.machine_config.documents import own_patch
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
@@ -25,12 +28,6 @@ from oxide_components.provider.identity.cluster_identity import (
     ClusterIdentity,
     ClusterIdentityLifeCycle,
 )
-from oxide_components.provider.identity.props import IdentityProps
-from oxide_components.provider.machine_config.config_validation import (
-    config_refusals,
-    need_refusals,
-)
-from oxide_components.provider.machine_config.volume_changes import with_encryption_of
 from oxide_components.settings.chart_lists import ENCRYPTION_PARAMETERS
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys

@@ -18,10 +18,10 @@ from hcloud.firewalls import FirewallRule
 
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.api import FIREWALL, KINDS, SERVER
+from oxide_components.cluster.identity.protections import PROTECTIONS
 from oxide_components.components.guards import update_warnings as hooks
 from oxide_components.engine.properties import load
 from oxide_components.plugin import load_life_cycles, update_warnings
-from oxide_components.provider.identity.protections import PROTECTIONS
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import production_example
 from tests.support.recording import record, resolve

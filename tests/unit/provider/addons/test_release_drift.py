@@ -5,9 +5,9 @@ from contextlib import nullcontext
 import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.addons.chart_objects import APPROVER_BINDING
 from oxide_components.engine.properties import dump
 from oxide_components.provider.addons import release_drift
-from oxide_components.provider.addons.chart_objects import APPROVER_BINDING
 from oxide_components.provider.addons.release_drift import ReleaseDrift
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.kubernetes.stored_objects import APPS, SYSTEM, StoredObjects

@@ -6,10 +6,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from oxide_components.cluster.addons import rollout_wait
+from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.process import progress
-from oxide_components.provider.addons import rollout, rollout_wait
+from oxide_components.provider.addons import rollout
 from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline
-from oxide_components.provider.run_data.handovers import Handovers
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.kubernetes.rolling_workloads import RollingWorkloads

@@ -12,16 +12,16 @@ from pulumi.output import Unknown
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.cluster.bootstrap import refusals as bootstrap_refusals
+from oxide_components.cluster.bootstrap.bootstrap_props import BootstrapProps
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.nodes import polling
+from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.common.process import progress
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap import bootstrap
-from oxide_components.provider.bootstrap import refusals as bootstrap_refusals
 from oxide_components.provider.bootstrap.bootstrap import BootstrapLifeCycle
-from oxide_components.provider.bootstrap.bootstrap_props import BootstrapProps
-from oxide_components.provider.hetzner.project import Project
-from oxide_components.provider.nodes import polling
-from oxide_components.provider.run_data.activity import Activity
 from tests.support.fakes.nodes.cluster import service_text
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 

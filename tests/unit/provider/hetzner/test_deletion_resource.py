@@ -14,12 +14,12 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import PLACEMENT_GROUP, SERVER
+from oxide_components.cluster.run_data import deletion_blocks
 from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import deletion_resource
 from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
-from oxide_components.provider.nodes.resources import node
-from oxide_components.provider.run_data import deletion_blocks
+from oxide_components.provider.nodes import node
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, new_run, this_run
 from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions

@@ -26,10 +26,10 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.client import hetzner_client
+from oxide_components.cluster.hetzner import image_builder, temporary_servers
+from oxide_components.cluster.hetzner.image_builder import TalosSource
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner import image_builder, temporary_servers
-from oxide_components.provider.hetzner.image_builder import TalosSource
 from oxide_components.provider.hetzner.image_resource import TalosImage
 from tests.support.fakes.pulumi.dict_life_cycle import this_run
 from tests.support.fakes.pulumi.engine import Engine, FailedError

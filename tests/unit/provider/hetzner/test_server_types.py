@@ -9,12 +9,12 @@ import pytest
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.hetzner.image_builder import remove_snapshots
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner import server_types
-from oxide_components.provider.hetzner.image_builder import remove_snapshots
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_project import Hetzner

@@ -6,9 +6,10 @@ from typing import Any
 import pytest
 
 from oxide_components.clients.talos.talosctl import client_problem
+from oxide_components.cluster.identity import refusals
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
-from oxide_components.provider.identity import cluster_identity, refusals
+from oxide_components.provider.identity import cluster_identity
 from oxide_components.provider.identity.cluster_identity import (
     ClusterIdentity,
 )

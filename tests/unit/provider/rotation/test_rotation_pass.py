@@ -13,12 +13,13 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos import etcd
+from oxide_components.cluster.machine_config.throwaway_secrets import throwaway_secrets
+from oxide_components.cluster.rotation import progress
+from oxide_components.cluster.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.rotation import ANNOTATION
-from oxide_components.provider.machine_config.throwaway_secrets import throwaway_secrets
-from oxide_components.provider.rotation import authorities, progress, rotation_pass
+from oxide_components.provider.rotation import authorities, rotation_pass
 from oxide_components.provider.rotation.authorities import Authorities
-from oxide_components.provider.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.provider.rotation.rotation_pass import RotationPass
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects

@@ -10,8 +10,9 @@ from hcloud import APIException
 from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
+from oxide_components.cluster.state import stack_objects
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown import destroy_guard, stack_objects
+from oxide_components.provider.teardown import destroy_guard
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 from tests.support.fakes.pulumi.engine_command import set_engine_command

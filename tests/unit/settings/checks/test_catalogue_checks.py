@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from hcloud import APIException
 
+from oxide_components.cluster.machine_config.config_validation import ValidatedProps, need_refusals
 from oxide_components.common.facts import naming
 from oxide_components.components.assembly.warnings import first_history, unmet_needs
 from oxide_components.errors import ConfigError
-from oxide_components.provider.machine_config.config_validation import ValidatedProps, need_refusals
 from oxide_components.settings import catalogue
 from oxide_components.settings.catalogue import (
     Catalogue,

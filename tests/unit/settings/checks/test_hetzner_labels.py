@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from lab.hetzner.labels import problem_with_key, problem_with_value
+from oxide_components.cluster.nodes import journal
 from oxide_components.common.facts import naming
 from oxide_components.errors import ConfigError
-from oxide_components.provider.nodes import journal
 from oxide_components.settings.checks.hetzner_labels import hetzner_label_problems
 from oxide_components.settings.checks.worker_pools import read_pool
 from oxide_components.settings.cluster_config import ClusterConfig

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.identity.protections import update_warnings
 from oxide_components.components.assembly import resource_args
-from oxide_components.provider.identity.protections import update_warnings
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support import production_example
 from tests.support.patch_settings import document, patches, volume

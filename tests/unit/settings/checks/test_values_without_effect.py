@@ -3,11 +3,11 @@
 import pytest
 
 from oxide_components import Cluster
+from oxide_components.cluster.identity.props import IdentityProps
+from oxide_components.cluster.machine_config.config_validation import need_refusals
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.identity.props import IdentityProps
-from oxide_components.provider.machine_config.config_validation import need_refusals
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.policy import VALUE_NEED
 from tests.support import recording

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.machine_config.config_validation import ValidatedProps, need_refusals
 from oxide_components.errors import ConfigError
-from oxide_components.provider.machine_config.config_validation import ValidatedProps, need_refusals
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.policy import value_needs

@@ -1,0 +1,1 @@
+"""The checks and waits that protect the add-ons."""

@@ -1,0 +1,95 @@
+"""Check that the pods of an autoscaled node fit on its replacement, and wait until they run."""
+
+from collections.abc import Collection, Iterable, Mapping
+from typing import Any, Final
+
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.clients.kubernetes.unschedulable import pending_pods
+from oxide_components.cluster.nodes.polling import wait_for
+from oxide_components.cluster.scheduling.rescheduling import Answer, Change, placement
+from oxide_components.engine.properties import is_known
+from oxide_components.errors import OxideError, listed
+
+from .expected_node import ExpectedNode
+
+_LOOKS: Final = 5
+"""Consecutive polls without a pending pod. In one poll, an evicted pod may not be recreated yet."""
+
+
+class PendingPodsError(OxideError):
+    """Some evicted pods have no working node. `owners` holds the UIDs of their controllers."""
+
+    def __init__(self, reason: str, owners: Collection[str]) -> None:
+        super().__init__(reason)
+        self.owners = sorted(owners)
+
+
+def unschedulable_reason(
+    api: KubernetesApi, leaving: Collection[str], pool: str, expected: ExpectedNode | None
+) -> str | None:
+    """
+    Return why replacing the `leaving` nodes would strand pods or lose local volumes.
+
+    If the new nodes' labels and taints are unknown, as in some previews, only volumes are checked.
+    """
+    if expected is None or not is_known(expected):
+        return placement(api, leaving).erased_reason()
+    new = Place(labels=expected.labels, taints=expected.taints)
+    pod_placement = placement(api, leaving, Change(coming=[new]), is_forecast=True)
+    if pod_placement.local_data or not (pods := pod_placement.pods(Answer.NEVER)):
+        return pod_placement.erased_reason() or pod_placement.not_now_reason()
+    nodes = listed(sorted({verdict.node for verdict in pods}))
+    return (
+        f"No node could run {listed([*map(str, pods)])} after replacing {nodes}, because the new "
+        f"nodes of pool {pool} have different labels or taints. Revert your change to the pool, "
+        f"or change the pods' requirements. {pod_placement.let_wait(pods)}"
+    )
+
+
+def wait_for_places(
+    api: KubernetesApi, owners: Collection[str], urn: str | None, timeout: float, waited: int = 0
+) -> None:
+    """
+    Wait until the controllers with the UIDs `owners` have at most `waited` pending pods.
+
+    `waited` is the number from before the drain. Raises PendingPodsError on timeout.
+    """
+    looks = 0
+
+    def reason() -> str | None:
+        nonlocal looks
+        waiting = sorted(waiting_pods(api, owners))
+        if len(waiting) > waited:
+            looks = 0
+            return f"no node runs {listed(waiting)}"
+        looks += 1
+        return None if looks >= _LOOKS else "checking that no more pods become pending"
+
+    if not owners:
+        return
+    try:
+        wait_for("a replacement node for the evicted pods", urn, timeout, reason)
+    except OxideError as error:
+        why = (
+            "`kubectl -n kube-system logs deployment/cluster-autoscaler` shows why no node was "
+            "added"
+        )
+        raise PendingPodsError(f"{error}; {why}", owners) from None
+
+
+def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
+    """
+    Return the pending pods of these controllers. Other pods can be pending for unrelated reasons.
+
+    A scheduled pod counts until it runs: a Node object outlives its server by up to a minute, and a
+    restarting autoscaler removes the taint that keeps pods off it.
+    """
+    pending = pending_pods(api)
+    return {qualified_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
+
+
+def owners_of(pods: Iterable[Mapping[str, Any]]) -> set[str]:
+    """Return the UIDs of the pods' owners, such as ReplicaSets."""
+    return {owner["uid"] for pod in pods for owner in pod["metadata"].get("ownerReferences") or []}

@@ -1,0 +1,44 @@
+"""
+Copies the program's PVCs and StatefulSets at a restore, for `oxide reconnect`.
+
+The next refresh drops those that the snapshot lacks from the state, even if its update is stopped.
+Nothing else shows the StorageClass of their volumes.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from oxide_components.cluster.state.stack_objects import read_stack_state
+from oxide_components.common.formats.paths import list_at, value_at
+
+_TYPES: Final = ("kubernetes:core/v1:PersistentVolumeClaim", "kubernetes:apps/v1:StatefulSet")
+
+_KEPT: Final = {
+    "metadata": ("name", "namespace"),
+    "spec": ("storageClassName", "accessModes", "volumeMode"),
+}
+
+
+def declared_claims(urn: str | None) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the UID and an excerpt of each such object in the state that has the resource `urn`."""
+    for resource in read_stack_state(urn).resources:
+        uid = value_at(resource, "outputs.metadata.uid")
+        if resource["type"] in _TYPES and isinstance(uid, str):
+            yield uid, _excerpt(resource["outputs"])
+
+
+def _excerpt(manifest: Mapping[str, Any]) -> dict[str, Any]:
+    excerpt: dict[str, Any] = {part: {} for part in _KEPT}
+    for part, keys in _KEPT.items():
+        for key in keys:
+            value = value_at(manifest, f"{part}.{key}")
+            # The exported state has a secret only as ciphertext, in a mapping.
+            if isinstance(value, str) or (isinstance(value, list) and _are_plain(value)):
+                excerpt[part][key] = value
+    if templates := list_at(manifest, "spec.volumeClaimTemplates"):
+        excerpt["spec"]["volumeClaimTemplates"] = [*map(_excerpt, templates)]
+    return excerpt
+
+
+def _are_plain(values: list[Any]) -> bool:
+    return all(isinstance(value, str) for value in values)

@@ -1,0 +1,1 @@
+"""The cluster's resources at Hetzner: their ownership, stock, images and access."""

@@ -1,0 +1,266 @@
+"""
+Remove nodes from a cluster, before Pulumi deletes their servers.
+
+`remove_nodes` first checks what could fail later: delete protection at Hetzner, the remaining
+control planes, local volumes and room for the pods. Then it runs the node loop, which cordons all
+the nodes, and drains and removes them one at a time in `leaving_order`, except that an unhealthy
+etcd member precedes the healthy ones. Those three actions are in `actions/removed_node`.
+"""
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from oxide_components.clients.hetzner.api import with_retry_advice
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.clients.talos import etcd
+from oxide_components.clients.talos.talosctl import Talosctl
+from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.run_data import deletion_blocks
+from oxide_components.cluster.run_data.activity import Activity
+from oxide_components.cluster.scheduling.rescheduling import Change, refuse_left_behind
+from oxide_components.cluster.storage.local_data import config_reader
+from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.common.facts.nodes import Endpoint, PlannedNode
+from oxide_components.common.process.progress import is_interrupted, stop_if_interrupted
+from oxide_components.errors import OxideError, UntouchedError
+
+from .actions import removed_node
+from .actions.cluster_node import ClusterNode
+from .connection import NEVER_UP, answering, working_api
+from .inputs import DrainInputs, inputs_of
+from .journal import Do
+from .loop import Loop
+from .observer import Turn
+from .user_conditions import UnmetConditionError, wait_for_conditions
+from .view import Goal
+
+
+class ProtectedError(UntouchedError):
+    """
+    Hetzner would reject the deletion, or cannot confirm that it is possible.
+
+    Unlike an unreachable cluster, this always fails the deletion of a whole pool.
+    """
+
+
+def leaving_order(nodes: Iterable[PlannedNode]) -> list[PlannedNode]:
+    """Sort nodes for removal: workers before control planes, highest index in a pool first."""
+    return sorted(nodes, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.pool, -node.index))
+
+
+def remove_nodes(
+    removed: Sequence[PlannedNode],
+    cluster: DrainInputs,
+    *,
+    recorded: Sequence[Endpoint],
+    staying: Sequence[PlannedNode] = (),
+    later: Sequence[Place] = (),
+) -> None:
+    """
+    Drain and wipe nodes, then allow the deletion of their servers.
+
+    `recorded` are the control planes in the state, `staying` the nodes that remain, and `later` the
+    workers that the run creates afterwards.
+    """
+    if not (names := [node.name for node in removed]):
+        return
+    deletion_blocks.block_deletion(cluster.run, names)
+    try:
+        refusal = deletion_refusal(Project.of(cluster.run, cluster.cluster_name), names)
+    except OxideError as error:
+        refusal = with_retry_advice(error)
+    if refusal:
+        raise ProtectedError(refusal)
+    with cluster.locked() as talosctl:
+        removed = leaving_order(removed)
+        control_planes = _query_control_planes(talosctl, cluster, recorded)
+        if control_planes.have_no_cluster():
+            # The nodes could otherwise join it later.
+            for node in removed:
+                stop_if_interrupted(f"powering off {node.name}")
+                control_planes.project.power(node.name, on=False)
+        else:
+            control_planes.require_servers(removed)
+            api = control_planes.connect(cluster, [node.name for node in removed])
+            cluster = replace(cluster, control_planes=control_planes.endpoints(removed))
+            config_of = config_reader(talosctl, cluster.control_planes)
+            change = Change(
+                leaving=names,
+                staying=staying,
+                later=later,
+                config_of=config_of,
+            )
+            _remove(talosctl, api, cluster, removed, change)
+    deletion_blocks.allow_deletion(cluster.run, names)
+
+
+def _remove(
+    talosctl: Talosctl,
+    api: KubernetesApi,
+    cluster: DrainInputs,
+    removed: Sequence[PlannedNode],
+    change: Change,
+) -> None:
+    members = [node for node in cluster.control_planes if node.name in change.leaving]
+    voters = [node.name for node in members if etcd.member_status(talosctl, node).is_voting]
+    # An unhealthy etcd member leaves first: it counts towards the quorum's size, but has no vote.
+    order = sorted(removed, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.name in voters))
+    names = [node.name for node in order]
+    turns = [_turn(cluster, node) for node in order]
+    for name in names:
+        # An action that this run has already tried would count as done, even a failed drain.
+        attempts = Activity.of(cluster).attempts(name)
+        attempts.tried.clear()
+        attempts.error = ""
+    if first_member := next((turn for turn in turns if turn.props.is_control_plane), None):
+        # Local volumes get their own message below.
+        trial_turns = [replace(turn, agreed_volumes=None) for turn in turns]
+        trial = Loop(talosctl, first_member.props, trial_turns, api=api)
+        try:
+            trial.await_gate(first_member.name, Do.REMOVE, removed_node.DEAD_AFTER)
+        except OxideError as error:
+            raise UntouchedError(
+                f"{', '.join(node.name for node in members)} cannot be removed: {error}. Nothing "
+                "was touched. Repair or replace the unhealthy control plane first "
+                "(docs/troubleshooting.md), then run `pulumi up` again"
+            ) from None
+    refuse_left_behind(api, names, change, cluster.urn)
+    wait_for_conditions(api, cluster, names[0])
+    try:
+        Loop(talosctl, turns[0].props, turns, api=api, change=change).run()
+    except OxideError as error:
+        failures = _uncordon_and_report(api, cluster, names, error)
+        if isinstance(error, UnmetConditionError):
+            raise
+        head = f"{len(failures)} of {len(names)} nodes could not be removed; no server was deleted:"
+        fix = (
+            "Fix the cause and run `pulumi up` again to resume. To keep the nodes instead, "
+            "restore the previous node count: nodes that were already removed are rebuilt and "
+            "join again."
+        )
+        raise OxideError("\n  ".join([head, *failures, fix])) from None
+
+
+def _turn(cluster: DrainInputs, node: PlannedNode) -> Turn:
+    props = inputs_of(
+        cluster,
+        node_name=node.name,
+        role=node.role,
+        pool=node.pool,
+        private_address=node.private_address,
+    )
+    return Turn(props=props, goal=Goal.REMOVE)
+
+
+def _uncordon_and_report(
+    api: KubernetesApi, cluster: DrainInputs, names: Sequence[str], error: OxideError
+) -> list[str]:
+    """Uncordon the nodes whose drain has not begun. Return a line per node that has not left."""
+    activity = Activity.of(cluster)
+    failed_name = next((name for name in names if activity.attempts(name).error), names[0])
+    cause = "the run was interrupted" if is_interrupted() else f"{failed_name} could not be removed"
+    lines = []
+    for name in names:
+        tried = activity.attempts(name).tried
+        note = ""
+        # Ignore an unreachable API, so that it does not hide the original error.
+        with suppress(ApiUnavailableError):
+            if Do.DRAIN not in tried:
+                ClusterNode(api, cluster, name).put_back()
+            elif name == failed_name and (node := api.node(name)) and node.is_cordoned:
+                note = "; the node stays cordoned"
+        if name == failed_name:
+            lines.append(f"{name}: {error}{note}")
+        elif Do.REMOVE not in tried:
+            lines.append(f"{name}: not tried, because {cause}")
+    return lines
+
+
+@dataclass(frozen=True, repr=False)
+class _ControlPlanes:
+    """The control planes through which the nodes are removed."""
+
+    talosctl: Talosctl
+    project: Project
+    recorded: Sequence[Endpoint]
+    staying: Sequence[Endpoint]
+    reachable: Sequence[Endpoint]
+    """The staying control planes whose Talos API answers."""
+    why_silent: str
+
+    def have_no_cluster(self) -> bool:
+        """Return whether etcd was never bootstrapped: each of them has no server or no data."""
+        project = self.project
+        if etcd.may_have_data(self.talosctl, self.reachable):
+            return False
+        with_server = project.with_server({node.name for node in self.recorded})
+        silent = [node for node in self.staying if node not in self.reachable]
+        if any(node.name in with_server for node in silent):
+            return False
+        # Finding no servers proves nothing if the token may belong to another project.
+        if not with_server and not any(project.owns(item) for _, item in project.namesakes()):
+            return False
+        # Also check the removed control planes: they may hold the only copy of etcd's data.
+        existing = [node for node in self.recorded if node.name in with_server]
+        return not etcd.may_have_data(self.talosctl, existing)
+
+    def require_servers(self, removed: Sequence[PlannedNode]) -> None:
+        """
+        Raise if control planes are to be removed while a remaining control plane has no server.
+
+        Removals come before Pulumi creates any server, so that server needs a run of its own.
+        """
+        names = [node.name for node in removed if node.role == ROLE_CONTROL_PLANE]
+        if not names or len(self.reachable) >= len(self.staying):
+            return
+        with_server = self.project.with_server({node.name for node in self.recorded})
+        missing = [node.name for node in self.staying if node.name not in with_server]
+        if with_server and missing:
+            raise UntouchedError(
+                f"{', '.join(names)} cannot be removed, because {', '.join(missing)} "
+                f"{'has' if len(missing) == 1 else 'have'} no server. All remaining control planes "
+                "must be healthy for a removal. Nothing was changed. Set controlPlanes back to "
+                f"{len(self.recorded)} and run `oxide recover`, which creates the server. "
+                "Then lower controlPlanes again"
+            )
+
+    def connect(self, cluster: DrainInputs, names: Sequence[str]) -> KubernetesApi:
+        if not self.reachable:
+            raise UntouchedError(
+                f"{', '.join(names)} cannot be removed, because no remaining control plane "
+                f"answers: {self.why_silent}. Nothing was touched. Check that your IP address is "
+                "in adminCidrs and that the control planes are running, then run `pulumi up` "
+                f"again. {NEVER_UP}"
+            )
+        if not self.project.with_server({node.name for node in self.reachable}):
+            token_setting = cluster.run.account.token_setting
+            raise ProtectedError(
+                f"{', '.join(names)} cannot be removed: {self.reachable[0].name} answers, but "
+                "Hetzner lists no server for it, so the token belongs to another project. Nothing "
+                f"was touched. Use the token of the cluster's project ({token_setting})"
+            )
+        return working_api(self.talosctl, self.reachable, cluster.cluster_name, names)
+
+    def endpoints(self, removed: Sequence[PlannedNode]) -> list[Endpoint]:
+        """List the reachable control planes first, and reach the removed ones through the first."""
+        proxy = self.reachable[0].public_address
+        leaving = [
+            Endpoint(name=node.name, private_address=node.private_address, public_address=proxy)
+            for node in removed
+            if node.role == ROLE_CONTROL_PLANE
+        ]
+        return [*dict.fromkeys([*self.reachable, *self.staying]), *leaving]
+
+
+def _query_control_planes(
+    talosctl: Talosctl, cluster: DrainInputs, recorded: Sequence[Endpoint]
+) -> _ControlPlanes:
+    project = Project.of(cluster.run, cluster.cluster_name)
+    # Ignore control planes that have not been created yet.
+    recorded_names = {node.name for node in recorded}
+    staying = [node for node in cluster.control_planes if node.name in recorded_names]
+    reachable, why_silent = answering(talosctl, staying)
+    return _ControlPlanes(talosctl, project, recorded, staying, reachable, why_silent)

@@ -1,0 +1,1 @@
+"""Where the pods of a node can go."""

@@ -1,0 +1,1 @@
+"""Volumes, local data and the load balancers of Services."""

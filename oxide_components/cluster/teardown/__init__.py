@@ -1,0 +1,1 @@
+"""What a destroy deletes, and what stops it."""

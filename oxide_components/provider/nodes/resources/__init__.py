@@ -1,1 +1,0 @@
-"""The Pulumi resources that give nodes their turn."""

@@ -1,0 +1,48 @@
+"""Closes the temporary access of `oxide firewall open` once it has expired."""
+
+from oxide_components.clients.hetzner import api
+from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.hetzner.ownership import stack_label_in
+from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
+from oxide_components.cluster.nodes.servers import Servers
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.errors import OxideError
+
+
+def expired_access(cluster: ClusterAccess) -> list[Access]:
+    """Ask Hetzner only if a control plane has a second firewall. Empty if Hetzner is silent."""
+    servers = Servers(cluster)
+    if not (cluster.run.is_update and servers.are_known()):
+        return []
+    names = {node.name for node in cluster.control_planes}
+    networks = [server.public_net for name, server in servers.by_node().items() if name in names]
+    if not any(network and len(network.firewalls or ()) > 1 for network in networks):
+        return []
+    client = api.lookup_client(cluster.run.account)
+    firewalls = TemporaryFirewalls(client, stack_label_in(cluster.urn), [cluster.cluster_name])
+    try:
+        return [access for access in firewalls.accesses() if access.has_expired]
+    except OxideError as error:
+        log_warning(cluster.urn, f"could not check for expired temporary access: {error}")
+        return []
+
+
+def announce_closing(cluster: ClusterAccess) -> bool:
+    """Return whether the update closes any access."""
+    expired = expired_access(cluster)
+    for access in expired:
+        log_info(
+            cluster.urn,
+            f"closes the expired temporary access of {access.address}. If you still need it, "
+            "first run `oxide firewall open`",
+        )
+    return bool(expired)
+
+
+def close_expired_access(cluster: ClusterAccess) -> None:
+    """Only warn of a failure, which must not block the repair of a node. The next run retries."""
+    for access in expired_access(cluster):
+        try:
+            access.remove()
+        except OxideError as error:
+            log_warning(cluster.urn, f"{error}. To end the access, run `{access.close_command}`")
