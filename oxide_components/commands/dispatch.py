@@ -6,7 +6,7 @@ import sys
 from oxide_components.clients.hetzner.client import ERRORS, suggested_fix
 from oxide_components.clients.pulumi_errors import PulumiError, explanation
 from oxide_components.errors import OxideError
-lazy from oxide_components.provider.hetzner.server_types import is_stock_ignored
+lazy from oxide_components.cluster.hetzner.stock import is_stock_ignored
 
 from .advice import for_stack
 from .output.streams import print_unfiltered

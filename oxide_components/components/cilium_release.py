@@ -16,6 +16,7 @@ import pulumi_kubernetes as kubernetes
 import pulumi_kubernetes.meta.v1.outputs
 
 from oxide_components.cluster.addons.definitions import once_defined
+from oxide_components.cluster.addons.gateway_crds import GatewayApiProps, digest
 from oxide_components.cluster.addons.metadata_policy import metadata_rules
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of
@@ -24,7 +25,7 @@ from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.errors import MIGRATION, Problem, refuse
-from oxide_components.provider.addons.gateway_api import GatewayApi, GatewayApiProps, digest
+from oxide_components.provider.addons.gateway_api import GatewayApi
 from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of

@@ -9,13 +9,11 @@ import pulumi
 
 from oxide_components.cluster.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.cluster.nodes.node_info import NodeInfo
+from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
-from oxide_components.provider.nodes.kubernetes_version import (
-    KubernetesVersion,
-    KubernetesVersionProps,
-)
+from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 from oxide_components.provider.nodes.node import Node
 from oxide_components.provider.nodes.node_config import NodeConfig
 from oxide_components.provider.nodes.replaced_workers import ReplacedWorkers, ReplacedWorkersProps

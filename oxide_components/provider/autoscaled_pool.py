@@ -9,7 +9,6 @@ autoscaler creates new nodes for the pending pods, and Oxide deletes the drained
 import threading
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
-from typing import Annotated
 
 from hcloud.servers import BoundServer
 
@@ -22,7 +21,6 @@ from oxide_components.clients.kubernetes.api import (
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, pods_to_move
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.autoscaling import autoscaler_groups
-from oxide_components.cluster.autoscaling.expected_node import ExpectedNode
 from oxide_components.cluster.autoscaling.new_nodes import wait_for_boot
 from oxide_components.cluster.autoscaling.pending_pods import (
     PendingPodsError,
@@ -31,19 +29,16 @@ from oxide_components.cluster.autoscaling.pending_pods import (
     wait_for_places,
     waiting_pods,
 )
+from oxide_components.cluster.autoscaling.pool_props import INTERRUPTED_CONFIG, AutoscaledPoolProps
 from oxide_components.cluster.hetzner.custom_labels import Labels, needs_relabelling, relabel
 from oxide_components.cluster.hetzner.deletion_refusals import protection_refusal
 from oxide_components.cluster.hetzner.project import (
-    REMOVAL_TIMEOUT,
-    Project,
-    autoscaled,
     remove_server,
 )
 from oxide_components.cluster.hetzner.server_losses import warn_of_losses
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.cluster.nodes.actions.readiness import DOWN_AFTER
-from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.nodes.loop import await_others
 from oxide_components.cluster.nodes.omitted_pools import is_composed, omission_error
 from oxide_components.cluster.nodes.user_conditions import (
@@ -62,7 +57,6 @@ from oxide_components.cluster.scheduling.rescheduling import (
     wait_for_removal,
 )
 from oxide_components.cluster.state.stack_objects import destroys_cluster
-from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_WORKER
 from oxide_components.common.process.progress import (
     comes_true,
@@ -73,76 +67,14 @@ from oxide_components.common.process.progress import (
     stop_if_interrupted,
 )
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.properties import SECRET, is_known, record
+from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
-
-_INTERRUPTED = ""
-"""A `config` that never equals the desired value, so that the next run updates the pool."""
 
 _SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 
 _one_removal = threading.Lock()
 """Serializes the removal of pools, because each removal edits the autoscaler's Deployment."""
-
-
-@record
-class AutoscaledPoolProps(ChangeInputs):
-    pool: str
-    config: str
-    """Hash of machine config, server type, location and generation: the server label `config`."""
-    held: str = ""
-    """The setting or obstacle that pauses the replacement of outdated nodes, if any."""
-    option: str = ""
-    """The pool's value of the autoscaler's `--nodes` flag: `min:max:type:location:group`."""
-    fallback_options: Sequence[str] = ()
-    """An `option` for each fallback server type, whose node group's name starts with `id`."""
-    expected: Annotated[ExpectedNode | None, SECRET] = None
-    """The labels and taints that a new node of the pool will have."""
-    hetzner_labels: Labels | None = None
-    """The custom labels of the pool's servers. They are applied in place."""
-    homeless: Sequence[str] = ()
-    """UIDs of controllers whose evicted pods have no working node. The next drain waits."""
-
-    @property
-    def id(self) -> str:
-        return naming.node_group(self.cluster_name, self.pool)
-
-    @property
-    def most(self) -> int:
-        """The maximum number of nodes in the pool."""
-        return int(self.option.split(":")[1])
-
-    @property
-    def groups(self) -> dict[str, str]:
-        """The `--nodes` value of each of the pool's node groups, by group name."""
-        fallbacks = {option.rpartition(":")[2]: option for option in self.fallback_options}
-        return {self.id: self.option, **fallbacks}
-
-    def is_outdated(self, server: BoundServer) -> bool:
-        """
-        Return whether a server has an old config or a fallback type that is no longer listed.
-
-        If a preview does not know the new config yet, all servers count as outdated.
-        """
-        group = server.labels[NODE_GROUP_LABEL]
-        is_unlisted = group.startswith(f"{self.id}-") and group not in self.groups
-        return is_unlisted or bool(server.labels.get(naming.LABEL_CONFIG) != self.config)
-
-    def servers(self, timeout: float = REMOVAL_TIMEOUT) -> list[BoundServer]:
-        """Return the pool's servers that are in the same private network as the control planes."""
-        servers = Project.of(self.run, self.cluster_name, timeout).servers()
-        addresses = {node.name: node.private_address for node in self.control_planes}
-        networks = (
-            link.network.id
-            for server in servers
-            for link in server.private_net
-            if link.ip == addresses.get(naming.node_name(server.name, server.labels))
-        )
-        of_pool = [
-            server for server in servers if server.labels.get(naming.LABEL_POOL) == self.pool
-        ]
-        return autoscaled(of_pool, next(networks, None))
 
 
 class AutoscaledNode(ClusterNode):
@@ -349,7 +281,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
             # A refresh must succeed even if the cluster is down.
             return props
         if any(node.has_cordon_annotation for node in nodes):
-            return replace(props, config=_INTERRUPTED)
+            return replace(props, config=INTERRUPTED_CONFIG)
         return props
 
     def delete(self, props: AutoscaledPoolProps) -> None:

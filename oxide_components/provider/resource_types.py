@@ -2,7 +2,6 @@
 
 from typing import Any, Final
 
-from oxide_components.cluster.nodes import older_releases
 from oxide_components.engine.history import PREVIOUS_HISTORY, PreviousHistory
 from oxide_components.engine.life_cycle import LifeCycles
 from oxide_components.engine.resource import Resource
@@ -26,6 +25,7 @@ from .nodes import (
     kubernetes_version,
     node,
     node_config,
+    repairs,
     replaced_workers,
     roster,
     running_kubernetes,
@@ -49,7 +49,7 @@ RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
     kubernetes_version.KubernetesVersion,
     node.Node,
     node_config.NodeConfig,
-    older_releases.Repairs,
+    repairs.Repairs,
     random_secrets.IpsecKey,
     random_secrets.Passphrase,
     release_drift.ReleaseDrift,

@@ -8,6 +8,7 @@ from hcloud import APIException, Client
 from hcloud.actions import ActionFailedException
 
 from oxide_components.clients.hetzner.client import ACTION_TIMEOUT
+from oxide_components.cluster.hetzner.placeholder_key import public_key
 from oxide_components.cluster.hetzner.temporary_servers import (
     LIMIT_EXCEEDED,
     delete_all,
@@ -16,7 +17,6 @@ from oxide_components.cluster.hetzner.temporary_servers import (
 )
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.ssh_key import public_key
 
 from .offer import Layout, Offer
 from .settings import NAME

@@ -1,4 +1,4 @@
-"""The properties of the `Node` resource: a node's desired and last observed state."""
+"""The properties of `Node` and `NodeConfig`: a node's desired and last observed state."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
@@ -7,7 +7,7 @@ from oxide_components.cluster.hetzner.attachment import ServerDrift
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.compression import unpack
-from oxide_components.engine.properties import Secret, is_known, record
+from oxide_components.engine.properties import Properties, Secret, is_known, record
 
 from .inputs import NodeInputs
 from .journal import Entry
@@ -97,4 +97,49 @@ class NodeProps(NodeInputs):
             schematic=self.schematic_id,
             own_schematic=self.schematic_id if self.is_own_schematic else "",
             journal=entry if self.pending else None,
+        )
+
+
+@record
+class NodeConfigProps(Properties):
+    """The desired state of one node."""
+
+    cluster_name: str
+    node_name: str
+    role: str
+    pool: str
+    machine_configuration: Secret = ""
+    """The desired config, compressed. Oxide 0.3 and older also output the last applied config."""
+    server_type: str = ""
+    fallback_types: Sequence[str] = ()
+    image_id: str = ""
+    talos_version: str = ""
+    schematic_id: str = ""
+    held: str = ""
+    """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
+    pins_schematic: bool = False
+    schematic_source: Sequence[str] = ()
+    pending: bool | None = None
+    """An output of Oxide 0.3 and older: whether the config had yet to be applied."""
+
+    @property
+    def id(self) -> str:
+        return self.node_name
+
+    @property
+    def wanted(self) -> WantedNode:
+        config = self.machine_configuration
+        return WantedNode(
+            name=self.node_name,
+            role=self.role,
+            pool=self.pool,
+            server_type=self.server_type,
+            fallback_types=self.fallback_types,
+            image_id=self.image_id,
+            config=unpack(config) if is_known(config) else config,
+            talos_version=self.talos_version,
+            schematic_id=self.schematic_id,
+            pins_schematic=self.pins_schematic,
+            schematic_source=self.schematic_source,
+            is_held=bool(self.held),
         )

@@ -1,4 +1,4 @@
-"""Reads the records of Oxide 0.4 and older: unfinished changes, and a retired resource type."""
+"""Reads the unfinished changes that Oxide 0.4 and older have recorded."""
 
 import json
 from contextlib import suppress
@@ -6,9 +6,6 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import CHANGING, KubeNode
-from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties
-from oxide_components.engine.resource import Resource
 
 from .journal import ANY_BOOT, Do, Entry, boot_tag
 
@@ -21,14 +18,6 @@ A node that `Roster.leaving` lists, that is wanted again, and whose server has n
 
 That list does not show how far the removal came, so the node is started but never rebuilt.
 """
-
-
-class _Retired(LifeCycle[Properties]):
-    """Only the states of older releases have such resources. The plugin must still delete them."""
-
-
-class Repairs(Resource[Properties], life_cycle=_Retired):
-    """Oxide 0.4 repaired nodes in this resource. `Roster` does that now."""
 
 
 def annotated_entry(node: KubeNode | None, server_id: str) -> Entry | None:

@@ -12,6 +12,7 @@ from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.clients.hetzner.client import suggested_fix
 from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.cluster.hetzner.manual_changes import added_rules
+from oxide_components.cluster.hetzner.stock import TRIAL
 from oxide_components.commands.state.accounts import token_fix, token_source
 from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.survey.cluster import Survey, Topic
@@ -20,7 +21,6 @@ from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.naming import LABEL_IMAGE, LABEL_POOL, NODE_GROUP_LABEL
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.errors import listed
-from oxide_components.provider.hetzner.server_types import TRIAL
 from oxide_components.settings.catalogue import Catalogue
 
 from .finding import Consequence, Finding, Severity

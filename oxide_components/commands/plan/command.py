@@ -9,7 +9,6 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.nodes.node_props import NodeProps
-from oxide_components.cluster.nodes.older_releases import Repairs
 from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.commands.advice import for_stack
@@ -31,6 +30,7 @@ from oxide_components.provider.hetzner.server_types import ServerTypes
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.nodes.node import Node
 from oxide_components.provider.nodes.node_config import NodeConfig
+from oxide_components.provider.nodes.repairs import Repairs
 from oxide_components.provider.nodes.roster import Roster
 from oxide_components.settings.cost import Span
 

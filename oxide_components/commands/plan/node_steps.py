@@ -7,16 +7,15 @@ from functools import cache
 from typing import Final
 
 from oxide_components.clients.talos.etcd import Quorum
+from oxide_components.cluster.autoscaling.pool_props import AutoscaledPoolProps
 from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.node_props import NodeProps
 from oxide_components.cluster.nodes.preview.announcement import MAY_RESTART, Effect
+from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.properties import is_known
-from oxide_components.provider.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
-from oxide_components.provider.nodes.kubernetes_version import (
-    KubernetesVersion,
-    KubernetesVersionProps,
-)
+from oxide_components.provider.autoscaled_pool import AutoscaledPool
+from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 from oxide_components.provider.nodes.node import Node
 from oxide_components.provider.nodes.replaced_workers import ReplacedWorkers
 from oxide_components.provider.nodes.roster import Roster

@@ -26,6 +26,7 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
+from oxide_components.cluster.hetzner.stock import ServerTypesProps
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
 from oxide_components.commands.state.deployment import apis_of, resources_of
 from oxide_components.commands.state.lost_objects import View
@@ -44,11 +45,7 @@ from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.hetzner.deletion_resource import Deletion
-from oxide_components.provider.hetzner.server_types import (
-    ServerTypes,
-    ServerTypesLifeCycle,
-    ServerTypesProps,
-)
+from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesLifeCycle
 
 from .applications import provider_errors, update_during_outage
 from .leftovers import remove_leftovers

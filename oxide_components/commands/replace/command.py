@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
+from oxide_components.cluster.hetzner.stock import NoTrialServerError
 from oxide_components.cluster.nodes.replacement import Loss, Replacement, Target
 from oxide_components.cluster.scheduling.rescheduling import maybe_local_warning
 from oxide_components.commands.advice import for_stack
@@ -20,7 +21,6 @@ from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.hetzner.server_types import NoTrialServerError
 from oxide_components.settings.argument_messages import with_arguments
 
 from . import address as replace_address

@@ -3,11 +3,11 @@
 from collections import defaultdict
 from collections.abc import Sequence
 
+from oxide_components.cluster.hetzner.placeholder_key import ssh_key_id
 from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.stock import ServerTypesProps, try_types
 from oxide_components.cluster.nodes.replacement import Target
 from oxide_components.common.facts.nodes import PlannedNode
-from oxide_components.provider.hetzner.server_types import ServerTypesProps, try_types
-from oxide_components.provider.hetzner.ssh_key import ssh_key_id
 
 
 def require_stock(targets: Sequence[Target]) -> None:

@@ -15,7 +15,7 @@ from oxide_components.cluster.nodes.connection import (
     issued_kubeconfig,
 )
 from oxide_components.cluster.nodes.inputs import inputs_of_server
-from oxide_components.cluster.nodes.node_props import NodeProps
+from oxide_components.cluster.nodes.node_props import NodeConfigProps, NodeProps
 from oxide_components.cluster.nodes.replacement import Target
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.cluster.run_data.handovers import Handovers
@@ -35,7 +35,6 @@ from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.nodes.node_config import NodeConfigProps
 from oxide_components.settings.argument_messages import with_arguments
 
 

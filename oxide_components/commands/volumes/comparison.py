@@ -9,6 +9,7 @@ from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.inventory import (
     HetznerInventory,
@@ -26,7 +27,6 @@ from oxide_components.commands.survey.outdated_workers import (
 )
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown.cloud_cleanup import ClusterNetwork
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -7,6 +7,7 @@ from typing import Any, cast
 import pulumi
 
 from oxide_components.cluster.autoscaling.expected_node import ExpectedNode, expected_node
+from oxide_components.cluster.autoscaling.pool_props import AutoscaledPoolProps
 from oxide_components.cluster.hetzner.custom_labels import with_custom
 from oxide_components.cluster.hetzner.image_builder import owned_by
 from oxide_components.cluster.hetzner.user_data import user_data
@@ -22,7 +23,7 @@ from oxide_components.engine.component import apply_all, none_if_unknown, with_r
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.errors import listed
-from oxide_components.provider.autoscaled_pool import AutoscaledPool, AutoscaledPoolProps
+from oxide_components.provider.autoscaled_pool import AutoscaledPool
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig

@@ -6,6 +6,7 @@ from typing import Any, cast
 
 import pulumi
 
+from oxide_components.cluster.addons.gateway_crds import crd_source
 from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.machine_config.config_validation import (
     packed_profiles,
@@ -28,7 +29,6 @@ from oxide_components.components.servers.workers import worker_facts
 from oxide_components.engine.component import computed
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
-from oxide_components.provider.addons.gateway_api import crd_source
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
 from oxide_components.settings.cluster_config import ClusterConfig

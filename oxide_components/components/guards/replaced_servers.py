@@ -7,12 +7,13 @@ from typing import Any
 import pulumi
 
 from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.cluster.hetzner.stock import ServerTypesProps
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesProps
+from oxide_components.provider.hetzner.server_types import ServerTypes
 
 
 def replacement_types(

@@ -10,6 +10,7 @@ from oxide_components.clients.hetzner.api import client
 from oxide_components.clients.talos.talosctl import client_problem
 from oxide_components.cluster.hetzner.image_builder import remove_snapshots
 from oxide_components.cluster.hetzner.ownership import stack_label_in
+from oxide_components.cluster.hetzner.placeholder_key import remove_ssh_key
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
 from oxide_components.cluster.identity.admin_address import (
@@ -51,7 +52,6 @@ from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
-from oxide_components.provider.hetzner.ssh_key import remove_ssh_key
 from oxide_components.settings.checks.upgrade_steps import (
     VERSION_SETTINGS,
     cilium_step_problem,

@@ -11,11 +11,11 @@ from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.cluster.backups import etcd_snapshot
 from oxide_components.cluster.nodes.health import COMPONENTS
-from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.nodes.loop import await_others
 from oxide_components.cluster.nodes.preview.announcement import Effect, announce
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.staying import staying_nodes
+from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.naming import (
     LABEL_KUBERNETES,
@@ -28,7 +28,7 @@ from oxide_components.common.facts.talosctl_versions import talosctl_problem
 from oxide_components.common.facts.versions import Version, newest, oldest, version_of
 from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
-from oxide_components.engine.properties import is_known, record
+from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem, order_problem
@@ -37,26 +37,6 @@ from .running_kubernetes import has_attempt, label_attempt, label_upgrade
 
 UPGRADE_TIMEOUT_PER_NODE = 600
 """Seconds. talosctl allows five minutes per control plane component and three per kubelet."""
-
-
-@record
-class KubernetesVersionProps(ChangeInputs):
-    """The desired Kubernetes version of a cluster, and the progress of its upgrade."""
-
-    version: str
-    """Kubernetes version without the `v` prefix."""
-    talos_version: str
-    cilium_version: str
-    held: str = ""
-    """Name of the setting that pauses the upgrade. Empty if not paused."""
-    is_chosen: bool = True
-    """Whether the user set the version. If not, it comes from the state and starts no upgrade."""
-    pending: bool | None = None
-    """Whether the upgrade is unfinished."""
-    left_out: Sequence[str] | None = None
-    """Names of the nodes in `rollout.skipNodes` that still run an older kubelet."""
-    has_failed: bool | None = None
-    """Whether talosctl has to run again, even if all components have the desired version."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):

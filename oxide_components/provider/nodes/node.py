@@ -14,6 +14,7 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.attachment import ServerDrift
 from oxide_components.cluster.hetzner.server_losses import warn_of_losses
+from oxide_components.cluster.hetzner.stock import refuse_unchecked_replacement
 from oxide_components.cluster.nodes import (
     config_change,
     disk_key,
@@ -47,7 +48,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import cast_input, dump, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
-from oxide_components.provider.hetzner.server_types import refuse_unchecked_replacement
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 from oxide_components.settings.policy import never_failing
 

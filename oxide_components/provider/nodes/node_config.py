@@ -5,7 +5,7 @@ The resource never contacts a node or waits for a server. A run can therefore va
 state of all nodes before it changes anything, and can repair broken nodes first.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import replace
 
 import pulumi
@@ -13,59 +13,15 @@ import pulumi
 from oxide_components.cluster.nodes.config_change import ineffective_settings
 from oxide_components.cluster.nodes.inputs import WantedSystem
 from oxide_components.cluster.nodes.node_info import NodeInfo
+from oxide_components.cluster.nodes.node_props import NodeConfigProps
 from oxide_components.cluster.run_data.handovers import Handovers, OlderRecord
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.nodes import WantedNode
-from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.compression import pack
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties, Secret, cast_input, is_known, record
+from oxide_components.engine.properties import cast_input, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-
-
-@record
-class NodeConfigProps(Properties):
-    """The desired state of one node."""
-
-    cluster_name: str
-    node_name: str
-    role: str
-    pool: str
-    machine_configuration: Secret = ""
-    """The desired config, compressed. Oxide 0.3 and older also output the last applied config."""
-    server_type: str = ""
-    fallback_types: Sequence[str] = ()
-    image_id: str = ""
-    talos_version: str = ""
-    schematic_id: str = ""
-    held: str = ""
-    """Name of the setting that pauses this node's Talos upgrade. Empty if not paused."""
-    pins_schematic: bool = False
-    schematic_source: Sequence[str] = ()
-    pending: bool | None = None
-    """An output of Oxide 0.3 and older: whether the config had yet to be applied."""
-
-    @property
-    def id(self) -> str:
-        return self.node_name
-
-    @property
-    def wanted(self) -> WantedNode:
-        config = self.machine_configuration
-        return WantedNode(
-            name=self.node_name,
-            role=self.role,
-            pool=self.pool,
-            server_type=self.server_type,
-            fallback_types=self.fallback_types,
-            image_id=self.image_id,
-            config=unpack(config) if is_known(config) else config,
-            talos_version=self.talos_version,
-            schematic_id=self.schematic_id,
-            pins_schematic=self.pins_schematic,
-            schematic_source=self.schematic_source,
-            is_held=bool(self.held),
-        )
 
 
 class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):

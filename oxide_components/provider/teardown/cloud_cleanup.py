@@ -6,21 +6,20 @@ These are the load balancers, routes, volumes and autoscaled servers that the cl
 controllers have created.
 """
 
-import shlex
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import field
 from functools import cache
-from ipaddress import IPv4Network, ip_address
+from ipaddress import IPv4Network
 
 from hcloud.load_balancers import BoundLoadBalancer
 from hcloud.networks import Network, NetworkRoute
-from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.hetzner.api import HetznerError, HetznerObject, noun, unless_gone
+from oxide_components.clients.hetzner.api import HetznerError, HetznerObject, unless_gone
 from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.cluster.hetzner.address_swap import unfinished_swaps
+from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 from oxide_components.cluster.hetzner.project import (
     REMOVAL_TIMEOUT,
@@ -31,7 +30,6 @@ from oxide_components.cluster.hetzner.project import (
 from oxide_components.cluster.hetzner.verify_objects import is_test_balancer
 from oxide_components.cluster.state.stack_objects import read_stack_objects
 from oxide_components.cluster.storage.kept_volumes import kept_volumes
-from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.process.progress import (
     comes_true,
@@ -42,7 +40,7 @@ from oxide_components.common.process.progress import (
 )
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import Properties, record
+from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 
@@ -51,78 +49,6 @@ DETACH_TIMEOUT = 60.0
 
 GONE_TIMEOUT = 30.0
 """Seconds for which Hetzner may still list a deleted server."""
-
-
-@record
-class ClusterNetwork(Properties):
-    """A cluster's private network and subnets at Hetzner."""
-
-    cluster_name: str
-    network_id: str
-    subnets: Sequence[str]
-    """The CIDRs of the cluster's subnets."""
-
-    @property
-    def id(self) -> str:
-        return self.cluster_name
-
-    def has(self, resource: BoundServer | BoundLoadBalancer) -> bool:
-        """
-        Return whether a server or load balancer has an IP address in one of the cluster's subnets.
-
-        The network may be shared with other clusters, but each subnet belongs to only one cluster.
-        """
-        return any(
-            link.network.id == int(self.network_id) and self.has_address(link.ip)
-            for link in resource.private_net
-        )
-
-    def has_address(self, address: str) -> bool:
-        """Return whether an IP address is in one of the cluster's subnets."""
-        return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
-
-    def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
-        """
-        Return whether this cluster's cloud controller manager created `balancer` for a Service.
-
-        Such a load balancer has no label with the cluster's name, so it is recognized by having an
-        IP address in the cluster's subnets. In a shared network, another cluster's load balancer
-        can get an address there too. A load balancer is therefore excluded if it targets any of
-        `other_servers`, the IDs of the servers that do not belong to this cluster.
-        """
-        targets = {target.server.id for target in balancer.targets or () if target.server}
-        is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
-        return SERVICE_LABEL in balancer.labels and is_ours
-
-    def in_the_way(self, resources: Sequence[HetznerObject]) -> list[str]:
-        """
-        Return error messages for `resources`: servers and load balancers that are attached to the
-        cluster's network, but that this stack does not manage.
-
-        Hetzner cannot delete the network while they are attached. Each message tells the user how
-        to detach or delete them.
-        """
-        joined = [
-            resource.name
-            for kind, resource in resources
-            if kind == "server" and resource.labels.get(naming.LABEL_CLUSTER) == self.cluster_name
-        ]
-        reasons = [
-            f"{kind} {resource.name} does not belong to the cluster, but is attached to its network, "
-            "so the network cannot be deleted. "
-            f"Detach the {kind} (`hcloud {noun(kind)} detach-from-network "
-            f"{shlex.quote(resource.name)} --network {self.network_id}`)"
-            for kind, resource in resources
-            if kind != "server" or resource.name not in joined
-        ]
-        if not (names := " ".join(joined)):
-            return reasons
-        return [
-            f"the cluster has nodes that this stack does not manage: {names}. Run `pulumi destroy` "
-            "in the program that created them. If that program no longer exists, delete their "
-            f"servers (`hcloud server delete {names}`)",
-            *reasons,
-        ]
 
 
 @record

@@ -15,6 +15,7 @@ from hcloud.networks import BoundNetwork
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerObject, Kind
+from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
 from oxide_components.cluster.hetzner.deletion_refusals import (
     is_protected,
     protection,
@@ -49,8 +50,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-
-from .cloud_cleanup import ClusterNetwork
 
 _LABELLED: Final[tuple[Kind, ...]] = ("load balancer", "primary IP", "firewall", "placement group")
 """

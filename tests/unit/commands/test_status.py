@@ -11,6 +11,7 @@ import yaml
 from hcloud.firewalls import FirewallRule
 
 from oxide_components.clients.hetzner.api import FIREWALL, LOAD_BALANCER
+from oxide_components.cluster.hetzner.stock import ServerTypesProps
 from oxide_components.commands.survey.workloads import backups_of
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
@@ -21,7 +22,6 @@ from oxide_components.common.facts.versions import (
     TALOS_RELEASES,
 )
 from oxide_components.components.assembly import resource_args
-from oxide_components.provider.hetzner.server_types import ServerTypesProps
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.certificates import date_in, kubeconfig, talosconfig
 from tests.support.fakes.commands.surveyed_cluster import (

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.addons.gateway_crds import definitions
 from oxide_components.commands.move_in import move_in
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ConfigError, OxideError
-from oxide_components.provider.addons.gateway_api import definitions
 from oxide_components.settings.cluster_config import ClusterConfig
 from tests.support.stack_values import pool, raw
 

@@ -12,10 +12,11 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.addons import gateway_crds
+from oxide_components.cluster.addons.gateway_crds import definitions
 from oxide_components.common.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
 from oxide_components.errors import ConfigError, OxideError
-from oxide_components.provider.addons import gateway_api
-from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle, definitions
+from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle
 from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
 from oxide_components.provider.identity import cluster_identity
 from oxide_components.settings.cluster_config import ClusterConfig
@@ -44,7 +45,7 @@ def url(tmp_path: Path) -> Iterator[str]:
 def test_every_cilium_version_has_pinned_gateway_api_crds() -> None:
     assert CILIUM_GATEWAY_API.keys() == CILIUM_KUBERNETES.keys()
     for version in CILIUM_GATEWAY_API.values():
-        kinds = {path.split("/")[1] for path in gateway_api._CHECKSUMS[version]}
+        kinds = {path.split("/")[1] for path in gateway_crds._CHECKSUMS[version]}
         # The CRDs that Cilium's operator requires for Gateways, and the optional TLSRoute.
         assert kinds >= {
             "gatewayclasses",
@@ -95,7 +96,7 @@ def test_a_manifest_is_limited_to_four_mib(tmp_path: Path, url: str) -> None:
     refusal = "gatewayApiManifest: .* is larger than 4 MiB; use a file"
     with pytest.raises(ConfigError, match=refusal):
         ClusterConfig.parse(settings)
-    for source in (str(file), f"{url}#sha256={gateway_api.digest(str(file))}"):
+    for source in (str(file), f"{url}#sha256={gateway_crds.digest(str(file))}"):
         with pytest.raises(OxideError, match=refusal):
             definitions("v1.4.1", source, None)
 
@@ -166,7 +167,7 @@ def test_the_cache_is_not_written_through_a_symlink(tmp_path: Path, url: str) ->
 def test_newer_or_experimental_crds_are_not_overwritten(
     present: dict[str, str], wanted: dict[str, str], expected_reason: str
 ) -> None:
-    reason = gateway_api._kept_reason(present, wanted)
+    reason = gateway_crds._kept_reason(present, wanted)
     assert bool(reason) == bool(expected_reason)
     assert expected_reason in reason
 
@@ -195,7 +196,7 @@ def test_a_protected_crd_of_the_right_version_is_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warnings: list[str] = []
-    monkeypatch.setattr(gateway_api, "log_warning", lambda _, text: warnings.append(text))
+    monkeypatch.setattr(gateway_crds, "log_warning", lambda _, text: warnings.append(text))
     news = _with_standard_bundle("v1.6.1", tmp_path, monkeypatch)
 
     assert _refusals({}, news) == []
@@ -335,7 +336,7 @@ def test_an_old_manifest_is_refused_only_if_cilium_would_lack_a_crd(
 def test_a_needed_crd_that_the_manifest_omits_gets_a_warning(tmp_path, monkeypatch, served, count):
     """The program can install that CRD itself."""
     warnings = []
-    monkeypatch.setattr(gateway_api, "log_warning", lambda _urn, text: warnings.append(text))
+    monkeypatch.setattr(gateway_crds, "log_warning", lambda _urn, text: warnings.append(text))
 
     def installed(_api, _method, path, *_):
         version = served if _kind_in(path) == "tlsroutes" else "v1"

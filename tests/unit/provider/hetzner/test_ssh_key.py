@@ -12,7 +12,8 @@ from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import SERVER
-from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle, _is_on_curve, public_key
+from oxide_components.cluster.hetzner.placeholder_key import _is_on_curve, public_key
+from oxide_components.provider.hetzner.ssh_key import SshKeyLifeCycle
 from oxide_components.provider.identity.cluster_identity import ClusterIdentityLifeCycle
 from tests.support import recording
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
