@@ -10,12 +10,12 @@ from typing import Final
 from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.cluster.machine_config.config_masks import Masks, plain_diff
 from oxide_components.cluster.machine_config.volume_changes import for_running_node
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.components.machine_config.dry_run import DesiredConfig, receiving
 from oxide_components.errors import OxideError, listed
 from oxide_components.own_command import spelled
-from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 from oxide_components.redaction import SECRET_TEXT
 
 from .output.streams import unfiltered_stdout
@@ -98,7 +98,7 @@ def dry_run(pulumi: PulumiCli) -> DryRun:
         )
     upgrades = {
         step.wanted["cluster_name"]: step.wanted["version"]
-        for step in preview.of(KubernetesVersion.type_token)
+        for step in preview.of(ResourceType.KUBERNETES_VERSION)
         if step.op == "update"
         and not step.wanted.get("held")
         and step.wanted.get("version") != step.recorded.get("version")

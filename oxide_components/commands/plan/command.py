@@ -11,6 +11,7 @@ from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.nodes.node_props import NodeProps
 from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import print_json, print_unfiltered, publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
@@ -22,16 +23,6 @@ from oxide_components.commands.terminal import plain_text, print_report, spans
 from oxide_components.common.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.errors import OxideError, listed
 from oxide_components.own_command import spelled
-from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.bootstrap.bootstrap import Bootstrap
-from oxide_components.provider.hetzner.deletion_resource import Deletion
-from oxide_components.provider.hetzner.image_resource import TalosImage
-from oxide_components.provider.hetzner.server_types import ServerTypes
-from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.nodes.node import Node
-from oxide_components.provider.nodes.node_config import NodeConfig
-from oxide_components.provider.nodes.repairs import Repairs
-from oxide_components.provider.nodes.roster import Roster
 from oxide_components.settings.cost import Span
 
 from .claims import claim_losses
@@ -45,7 +36,11 @@ UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, the same as for `terraform plan -detailed-exitcode`."""
 
 _COMPANIONS: Final = {
-    kind.type_token for kind in (Deletion, NodeConfig, Repairs, Roster, ServerTypes)
+    ResourceType.DELETION,
+    ResourceType.NODE_CONFIG,
+    ResourceType.REPAIRS,
+    ResourceType.ROSTER,
+    ResourceType.SERVER_TYPES,
 }
 """
 Oxide's helper resource types, which only change together with a node or server. The plan does not
@@ -118,10 +113,10 @@ def plan_of(preview: Preview) -> Plan:
     if preview.refusals:
         return Plan([*map(publishable, preview.refusals)])
     changed = {urn: step for urn, step in preview.steps.items() if _is_change(step)}
-    nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
+    nodes = [step.both(NodeProps) for step in preview.of(ResourceType.NODE)]
     steps = node_steps(preview)
     minutes = max((step.ends for step in steps), default=0)
-    if any(step.op != "same" for step in preview.of(TalosImage.type_token)):
+    if any(step.op != "same" for step in preview.of(ResourceType.TALOS_IMAGE)):
         minutes += _IMAGE_MINUTES
     if not any(old for old, _ in nodes):
         minutes += _NEW_CLUSTER_MINUTES
@@ -148,7 +143,7 @@ def _is_change(step: Step) -> bool:
     Updates of Oxide's `ApiGate` and `Bootstrap` resources usually change only which control plane
     Oxide contacts. They count only if a restore from an etcd snapshot is configured.
     """
-    if step.op == "update" and step.kind in (ApiGate.type_token, Bootstrap.type_token):
+    if step.op == "update" and step.kind in (ResourceType.API_GATE, ResourceType.BOOTSTRAP):
         return bool(step.wanted.get("restore_from"))
     return step.op not in _NO_CHANGE and step.kind not in _COMPANIONS
 
@@ -207,7 +202,7 @@ def _cost(plan: Plan) -> str:
 
 
 def _versions(preview: Preview) -> Iterator[str]:
-    for step in preview.of(ClusterIdentity.type_token):
+    for step in preview.of(ResourceType.CLUSTER_IDENTITY):
         _, news = step.both(IdentityProps)
         if news and (version := parse(news.kubernetes_version)):
             end = KUBERNETES_ENDS.get(version.series)
@@ -382,7 +377,7 @@ def _drain_problems(
     apis: Mapping[str, KubernetesApi], steps: Sequence[NodeStep], preview: Preview
 ) -> Iterator[str]:
     """Yield a message for PDBs that block a drain, and for pods that cannot move."""
-    pairs = [step.both(RosterProps) for step in preview.of(Roster.type_token)]
+    pairs = [step.both(RosterProps) for step in preview.of(ResourceType.ROSTER)]
     rosters = [news for _, news in pairs if news]
     for name, api in apis.items():
         # Cache list requests, which are the same for every node.

@@ -12,13 +12,9 @@ from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.node_props import NodeProps
 from oxide_components.cluster.nodes.preview.announcement import MAY_RESTART, Effect
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.properties import is_known
-from oxide_components.provider.autoscaled_pool import AutoscaledPool
-from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
-from oxide_components.provider.nodes.node import Node
-from oxide_components.provider.nodes.replaced_workers import ReplacedWorkers
-from oxide_components.provider.nodes.roster import Roster
 
 from .preview import Preview, Step
 
@@ -75,7 +71,7 @@ def node_steps(preview: Preview) -> list[NodeStep]:
     steps_by_urn = _steps_by_urn(preview)
     waiting = {urn for urn, (first, *_) in steps_by_urn.items() if first.effect == Effect.WAITING}
     kinds = {urn: step.kind for urn, step in preview.steps.items()}
-    autoscaled = {urn for urn in steps_by_urn if kinds.get(urn) == AutoscaledPool.type_token}
+    autoscaled = {urn for urn in steps_by_urn if kinds.get(urn) == ResourceType.AUTOSCALED_POOL}
 
     @cache
     def before(urn: str) -> frozenset[str]:
@@ -98,7 +94,7 @@ def node_steps(preview: Preview) -> list[NodeStep]:
         return frozenset(near).intersection(steps_by_urn.keys() - waiting).union(*map(before, near))
 
     members = defaultdict[str, set[str]](set)
-    for step in preview.of(Node.type_token):
+    for step in preview.of(ResourceType.NODE):
         node, _ = step.both(NodeProps)
         if node and node.is_control_plane:
             members[node.cluster_name].add(node.node_name)
@@ -112,7 +108,7 @@ def node_steps(preview: Preview) -> list[NodeStep]:
         direct = begun.difference(*map(before, begun))
         after = [steps_by_urn[earlier][-1].node for earlier in steps_by_urn if earlier in direct]
         ends[urn] = max((ends[earlier] for earlier in begun), default=0)
-        is_upgrade = kinds.get(urn) == KubernetesVersion.type_token
+        is_upgrade = kinds.get(urn) == ResourceType.KUBERNETES_VERSION
         for change in changes:
             ends[urn] += _KUBERNETES_MINUTES if is_upgrade else _MINUTES[change.effect]
             votes = _votes(change, members[change.cluster])
@@ -173,7 +169,7 @@ def _last_deletions(
     """Yield the nodes that go at the end of the update, with a deleted pool or cluster."""
     for urn in preview.facts:
         yield from _leaving(preview, urn, "autoscaled")
-    nodes = [step.both(NodeProps) for step in preview.of(Node.type_token)]
+    nodes = [step.both(NodeProps) for step in preview.of(ResourceType.NODE)]
     staying = {news.node_name for _, news in nodes if news}
     announced = {change.node for changes in steps_by_urn.values() for change in changes}
     for olds, news in nodes:
@@ -203,7 +199,7 @@ def _node(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 def _kubernetes(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     olds, news = step.both(KubernetesVersionProps)
-    for resource in preview.of(Node.type_token):
+    for resource in preview.of(ResourceType.NODE):
         previous, node = resource.both(NodeProps)
         if olds and news and previous and node and node.cluster_name == news.cluster_name:
             yield from _announced(preview, urn, node)
@@ -235,11 +231,11 @@ def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
 
 
 READERS: Final[Mapping[str, Callable[[Preview, str, Step], Iterator[NodeStep]]]] = {
-    Roster.type_token: _removed,
-    Node.type_token: _node,
-    ReplacedWorkers.type_token: _superseded,
-    KubernetesVersion.type_token: _kubernetes,
-    AutoscaledPool.type_token: _autoscaled,
+    ResourceType.ROSTER: _removed,
+    ResourceType.NODE: _node,
+    ResourceType.REPLACED_WORKERS: _superseded,
+    ResourceType.KUBERNETES_VERSION: _kubernetes,
+    ResourceType.AUTOSCALED_POOL: _autoscaled,
 }
 """
 Maps each resource type that changes nodes to the function that converts a preview step of that type

@@ -9,24 +9,17 @@ from dataclasses import dataclass
 from typing import Final
 
 from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.engine.properties import is_known
-from oxide_components.provider.addons.gateway_api import GatewayApi
-from oxide_components.provider.addons.random_secrets import IpsecKey, Passphrase
-from oxide_components.provider.addons.release_drift import ReleaseDrift
-from oxide_components.provider.autoscaled_pool import AutoscaledPool
-from oxide_components.provider.bootstrap.bootstrap import Bootstrap
-from oxide_components.provider.hetzner.image_resource import TalosImage
-from oxide_components.provider.hetzner.ssh_key import SshKey
-from oxide_components.provider.rotation.authorities import Authorities
 
 from .preview import Step
 
 _NOUNS: Final = {
-    GatewayApi.type_token: "Gateway API CRDs",
-    IpsecKey.type_token: "IPsec key",
-    Passphrase.type_token: "passphrase for volumes",
-    SshKey.type_token: "SSH key",
-    TalosImage.type_token: "Talos image",
+    ResourceType.GATEWAY_API: "Gateway API CRDs",
+    ResourceType.IPSEC_KEY: "IPsec key",
+    ResourceType.PASSPHRASE: "passphrase for volumes",
+    ResourceType.SSH_KEY: "SSH key",
+    ResourceType.TALOS_IMAGE: "Talos image",
     "talos:machine/secrets:Secrets": "cluster secrets",
     "talos:cluster/kubeconfig:Kubeconfig": "kubeconfig",
     "kubernetes:helm.sh/v3:Release": "Helm release",
@@ -72,15 +65,15 @@ def with_creations_counted(changes: Sequence[OtherChange]) -> list[str]:
 
 def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
     for urn, step in changed.items():
-        if step.kind == Bootstrap.type_token and step.wanted.get("restore_from"):
+        if step.kind == ResourceType.BOOTSTRAP and step.wanted.get("restore_from"):
             yield OtherChange("restore etcd from the snapshot if etcd has no data")
-        elif (step.kind, step.op) == (ReleaseDrift.type_token, "update"):
+        elif (step.kind, step.op) == (ResourceType.RELEASE_DRIFT, "update"):
             yield OtherChange("repair Helm releases that were changed outside Pulumi")
-        elif step.kind == Authorities.type_token and step.op != "delete":
+        elif step.kind == ResourceType.AUTHORITIES and step.op != "delete":
             yield OtherChange(
                 "update the credentials (CA rotation or renewal of client certificates)"
             )
-        elif (step.kind, step.op) == (AutoscaledPool.type_token, "delete"):
+        elif (step.kind, step.op) == (ResourceType.AUTOSCALED_POOL, "delete"):
             yield OtherChange(f"delete autoscaled pool {step.recorded['pool']} with its nodes")
         elif step.unknown_with and step.op == "delete":
             yield OtherChange(f"unknown changes of {step.unknown_with}")

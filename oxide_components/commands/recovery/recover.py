@@ -26,7 +26,8 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
-from oxide_components.cluster.hetzner.stock import ServerTypesProps
+from oxide_components.cluster.hetzner.stock import ServerTypesProps, delete_trial_servers
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
 from oxide_components.commands.state.deployment import apis_of, resources_of
 from oxide_components.commands.state.lost_objects import View
@@ -43,9 +44,6 @@ from oxide_components.common.process.progress import comes_true
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
-from oxide_components.provider.bootstrap.api_gate import ApiGate
-from oxide_components.provider.hetzner.deletion_resource import Deletion
-from oxide_components.provider.hetzner.server_types import ServerTypes, ServerTypesLifeCycle
 
 from .applications import provider_errors, update_during_outage
 from .leftovers import remove_leftovers
@@ -141,7 +139,7 @@ def refresh_and_update(pulumi: PulumiCli, deployment: Mapping[str, Any], *, conf
             flush=True,
         )
         # The gate's refresh would record the restore as finished.
-        left_out = ["--exclude", KUBERNETES_OBJECTS, "--exclude", f"**{ApiGate.type_token}::*"]
+        left_out = ["--exclude", KUBERNETES_OBJECTS, "--exclude", f"**{ResourceType.API_GATE}::*"]
     yes = ["--yes"] if confirmed else []
     no_preview = ["--skip-preview"] if confirmed else []
     if code := pulumi.show("refresh", *yes, *no_preview, "--clear-pending-creates", *left_out):
@@ -182,12 +180,12 @@ def _begun(deployment: Mapping[str, Any], accounts: Accounts, account: Account) 
     ]
     resources = accounts.resources_in(account, pending_resources(deployment))
     for resource in resources:
-        if resource["type"] == ServerTypes.type_token:
+        if resource["type"] == ResourceType.SERVER_TYPES:
             # `ServerTypes` creates temporary servers to test which server types are available.
             # Delete them now: they are not in the state, and if the user has since removed the
             # pool, no later run would delete them.
             props = load(ServerTypesProps, {**resource["inputs"], "run": Run(account=account)})
-            ServerTypesLifeCycle().delete(props)
+            delete_trial_servers(props)
     pending = [PendingCreate.of(resource) for resource in resources]
     ids = existing_ids(pending, api.client(account), recorded)
     for creation in pending:
@@ -303,7 +301,7 @@ def _unmade(pulumi: PulumiCli) -> tuple[list[dict[str, Any]], bool]:
     try:
         # Target only Hetzner resources. Oxide's own resources could fail the preview, for example
         # by rejecting new control planes.
-        targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{Deletion.type_token}::*"]
+        targets = ["--target", f"**{_HCLOUD_PREFIX}**", "--target", f"**{ResourceType.DELETION}::*"]
         text = pulumi.read("preview", "--json", *targets)
     except PulumiError as error:
         text = error.output

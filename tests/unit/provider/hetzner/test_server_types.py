@@ -9,6 +9,7 @@ import pytest
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.hetzner import stock
 from oxide_components.cluster.hetzner.image_builder import remove_snapshots
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
@@ -110,7 +111,7 @@ def test_only_a_node_without_a_server_causes_an_update_and_an_order(hetzner: Het
 
 
 def test_ctrl_c_leaves_no_trial_server(hetzner: Hetzner, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server_types, "log_progress", lambda *_: progress.interrupt())
+    monkeypatch.setattr(stock, "log_progress", lambda *_: progress.interrupt())
 
     with pytest.raises(OxideError, match="interrupted before ordering a trial server"):
         _chosen()
@@ -121,7 +122,7 @@ def test_ctrl_c_leaves_no_trial_server(hetzner: Hetzner, monkeypatch: pytest.Mon
 def test_trial_servers_of_a_killed_run_are_deleted_and_no_others(
     hetzner: Hetzner, next_command: str
 ) -> None:
-    labels = server_types.ServerTypesProps(**WANTED).trial_labels
+    labels = stock.ServerTypesProps(**WANTED).trial_labels
     hetzner.add("trial-demo-worker-1", "cx33", labels)
     hetzner.add("foreign", "cx33", {**labels, naming.LABEL_UID: "4567"})
 
@@ -141,7 +142,7 @@ PREFIX = "urn:pulumi:prod::demo::oxide:index:WorkerPool$hcloud:index/server:Serv
 def _replacing(monkeypatch: pytest.MonkeyPatch, *options: str, **props: str) -> dict[str, Any]:
     set_engine_command(monkeypatch, ["pulumi", "up", *options])
     values = {**WANTED, **props, "server_urn_prefix": PREFIX, "run": this_run()}
-    return server_types.ServerTypesLifeCycle().call(load(server_types.ServerTypesProps, values))
+    return server_types.ServerTypesLifeCycle().call(load(stock.ServerTypesProps, values))
 
 
 @pytest.mark.parametrize(
