@@ -13,10 +13,10 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import is_for_cluster, with_server
 from oxide_components.cluster.bootstrap.fail_over import first_ready
+from oxide_components.cluster.state.in_program import recorded_state
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
-from oxide_components.engine.recorded_state import recorded_state
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 

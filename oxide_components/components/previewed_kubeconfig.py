@@ -13,10 +13,10 @@ import pulumi
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import has_same_target
+from oxide_components.cluster.state.in_program import State, recorded_state
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.component import secret_after
-from oxide_components.engine.recorded_state import State, recorded_state
 from oxide_components.errors import OxideError
 
 OutputName = Literal["kubeconfig", "provider_kubeconfig"]

@@ -16,12 +16,8 @@ from typing import Any, Final
 from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 from oxide_components.engine.command_line import EngineCommand, engine_command
-from oxide_components.engine.deletion_scope import (
-    DeletionScope,
-    StateResource,
-    deletion_scope,
-    with_dependencies,
-)
+
+from .deletion_scope import DeletionScope, StateResource, deletion_scope, with_dependencies
 
 _TIMEOUT: Final = 60.0
 

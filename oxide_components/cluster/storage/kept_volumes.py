@@ -14,11 +14,11 @@ from hcloud.volumes import BoundVolume
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected, protection
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.verify_objects import is_test_volume
+from oxide_components.cluster.state.deletion_scope import StateResource
 from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, DESTROY_GUARD, StackState
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
 from oxide_components.common.formats.urns import name_of
 from oxide_components.engine.command_line import engine_command
-from oxide_components.engine.deletion_scope import StateResource
 from oxide_components.engine.run import Run
 from oxide_components.errors import is_argument, listed
 

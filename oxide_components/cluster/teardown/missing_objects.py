@@ -14,12 +14,12 @@ from hcloud import Client
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner import api
+from oxide_components.cluster.state.deletion_scope import StateResource, with_dependencies
 from oxide_components.cluster.state.stack_objects import (
     LOAD_BALANCER_NETWORK,
     SERVER_NETWORK,
     StackState,
 )
-from oxide_components.engine.deletion_scope import StateResource, with_dependencies
 from oxide_components.errors import listed
 
 _SUBNET: Final = "hcloud:index/networkSubnet:NetworkSubnet"

@@ -15,11 +15,15 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.server_names import certificate_names
 from oxide_components.cluster.hetzner.project import Project, public_address
+from oxide_components.cluster.state.deletion_scope import (
+    StateResource,
+    provider_of,
+    with_dependents,
+)
 from oxide_components.cluster.state.stack_objects import StackState
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER, api_hostname
 from oxide_components.common.formats.paths import as_text, list_at, value_at
 from oxide_components.common.formats.urns import is_in_oxide, name_of
-from oxide_components.engine.deletion_scope import StateResource, provider_of, with_dependents
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 

@@ -9,6 +9,7 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.cluster.hetzner.ownership import stack_label_for, stack_label_in
 from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
+from oxide_components.cluster.state.lost_resources import View
 from oxide_components.commands.state.accounts import (
     Accounts,
     recorded_account,
@@ -17,7 +18,6 @@ from oxide_components.commands.state.accounts import (
     token_source,
 )
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
-from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.stack import PulumiCli, initial_state
 from oxide_components.errors import OxideError
 

@@ -7,13 +7,13 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.cluster.state.preview import Preview, Step
 from oxide_components.commands.output.streams import publishable
 from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import OxideError
 
 from .other_changes import noun_of
-from .preview import Preview, Step
 
 _CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
 _NAMESPACE: Final = "kubernetes:core/v1:Namespace"

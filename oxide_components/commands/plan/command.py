@@ -11,6 +11,7 @@ from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.nodes.node_props import NodeProps
 from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.state.preview import Preview, Step
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import print_json, print_unfiltered, publishable
@@ -30,7 +31,7 @@ from .drains import drain_obstacles
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
 from .other_changes import OtherChange, other_changes, with_creations_counted
-from .preview import Preview, Step, next_run
+from .preview import next_run
 
 UNCHANGED, REFUSED, CHANGED = 0, 1, 2
 """Exit codes, the same as for `terraform plan -detailed-exitcode`."""

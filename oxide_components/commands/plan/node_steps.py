@@ -12,11 +12,10 @@ from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.node_props import NodeProps
 from oxide_components.cluster.nodes.preview.announcement import MAY_RESTART, Effect
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
+from oxide_components.cluster.state.preview import Preview, Step
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.properties import is_known
-
-from .preview import Preview, Step
 
 _MINUTES: Final = {
     Effect.CREATED: 2.0,

@@ -9,10 +9,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from oxide_components.clients.hetzner.api import SERVER
+from oxide_components.cluster.state.preview import Step
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.engine.properties import is_known
-
-from .preview import Step
 
 _NOUNS: Final = {
     ResourceType.GATEWAY_API: "Gateway API CRDs",

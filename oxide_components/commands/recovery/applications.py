@@ -10,7 +10,8 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.kubernetes.kubeconfig import credentials, is_for_cluster
 from oxide_components.clients.pulumi_errors import is_aborted_program, is_unreachable_cluster
-from oxide_components.commands.plan.preview import Preview, next_run
+from oxide_components.cluster.state.preview import Preview
+from oxide_components.commands.plan.preview import next_run
 from oxide_components.commands.state.deployment import apis_of, of_type, resources_of, unwrapped
 from oxide_components.commands.state.stack import PulumiCli, exported, is_confirmed
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER

@@ -10,7 +10,7 @@ run to run, so the plan that the user confirms and the update's limits must come
 from collections.abc import Sequence
 from functools import cache
 
-from oxide_components.commands.plan.preview import Preview
+from oxide_components.cluster.state.preview import Preview
 from oxide_components.commands.state.deployment import TYPE_PREFIX, Resource
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.common.formats.urns import is_in_oxide, name_of, type_of

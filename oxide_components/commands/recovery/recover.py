@@ -27,16 +27,16 @@ from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER, noun
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.cluster.hetzner.stock import ServerTypesProps, delete_trial_servers
-from oxide_components.cluster.state.resource_types import ResourceType
-from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
-from oxide_components.commands.state.deployment import apis_of, resources_of
-from oxide_components.commands.state.lost_objects import View
-from oxide_components.commands.state.pending_creates import (
+from oxide_components.cluster.state.lost_resources import View
+from oxide_components.cluster.state.pending_creates import (
     SAFE_TO_RECREATE,
     PendingCreate,
     existing_ids,
     pending_resources,
 )
+from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
+from oxide_components.commands.state.deployment import apis_of, resources_of
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.common.process.orphans import end_orphans

@@ -10,11 +10,11 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.state.lost_resources import View
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.resource import HCLOUD_PROVIDER, PACKAGE, TOKEN
 
 from .deployment import Resource, of_type, resources_of, secret_value
-from .lost_objects import View
 from .stack import PulumiCli, stack_config
 
 _HCLOUD: Final = "pulumi:providers:hcloud"

@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from oxide_components.cluster.state.secret_strings import credentials_in
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.compression import unpack
 
@@ -17,7 +18,6 @@ from .deployment import (
     secret_value,
     unwrapped,
 )
-from .secret_strings import credentials_in
 
 _GENERATED: Final = re.compile(
     r"kubeconfig|talosconfig|machine_?configuration|userData"

@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from oxide_components.clients.pulumi_errors import PASSPHRASE, PulumiError
+from oxide_components.cluster.state.secret_strings import parts_of, random_words
 from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
 from oxide_components.components.machine_config.dry_run import strings_in
@@ -18,7 +19,6 @@ from oxide_components.settings.schema.charts import CiliumModes
 
 from .deployment import of_type, resources_of
 from .recorded_secrets import recorded_plain_values, recorded_secrets
-from .secret_strings import parts_of, random_words
 from .stack import PulumiCli, initial_state, stack_config
 
 _NODE_NAMES: Final = ("node_name", "public_address", "private_address")

@@ -13,8 +13,8 @@ from oxide_components.clients.hetzner.billing import look_up_billing
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.cluster.hetzner.ownership import belongs, stack_label_in
 from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
+from oxide_components.cluster.state.lost_resources import View
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
-from oxide_components.commands.state.lost_objects import View
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, LABEL_CLUSTER, LABEL_POOL
 from oxide_components.settings.catalogue import Catalogue, catalogue_of

@@ -8,12 +8,12 @@ import pulumi
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account, account_of
 from oxide_components.clients.hetzner.api import KINDS, SERVER, Kind
+from oxide_components.cluster.state.in_program import alias_advice, recorded_state
 from oxide_components.common.facts.naming import node_name
 from oxide_components.common.mocked import is_offline
 from oxide_components.common.private_names import replace_output
 from oxide_components.engine.component import title_of
 from oxide_components.engine.program_data import program_data
-from oxide_components.engine.recorded_state import alias_advice, recorded_state
 from oxide_components.errors import OxideError
 
 

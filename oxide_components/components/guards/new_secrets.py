@@ -6,10 +6,10 @@ import pulumi
 
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.cluster.hetzner.ownership import belongs
+from oxide_components.cluster.state.in_program import State, alias_advice, recorded_state
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.rotation import PAGE
 from oxide_components.engine.component import title_of
-from oxide_components.engine.recorded_state import State, alias_advice, recorded_state
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 
 from .moved import existing

@@ -12,9 +12,9 @@ from typing import Any
 import pulumi
 from pulumi.runtime import get_root_resource
 
+from oxide_components.cluster.state.in_program import recorded_state
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.program_data import program_data
-from oxide_components.engine.recorded_state import recorded_state
 from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 
 

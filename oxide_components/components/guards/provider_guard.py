@@ -18,10 +18,10 @@ from oxide_components.clients.kubernetes.kubeconfig import (
     is_for_cluster,
     trusts_ca_of,
 )
+from oxide_components.cluster.state.in_program import State, recorded_state
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.component import secret_after
-from oxide_components.engine.recorded_state import State, recorded_state
 from oxide_components.errors import listed
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.rotation.authorities import Authorities

@@ -12,6 +12,11 @@ import shlex
 from pathlib import Path
 from typing import Final
 
+from oxide_components.cluster.state.deletion_scope import (
+    StateResource,
+    provider_of,
+    with_dependencies,
+)
 from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, StackState, read_stack_state
 from oxide_components.cluster.storage.kept_volumes import withdrawn_deletion_refusal
 from oxide_components.cluster.teardown.own_providers import API_GATE, own_provider_refusal
@@ -19,7 +24,6 @@ from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.command_line import EngineCommand, engine_command
-from oxide_components.engine.deletion_scope import StateResource, provider_of, with_dependencies
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from oxide_components.clients.pulumi_errors import explanation, reason_in
-from oxide_components.commands.plan import preview
+from oxide_components.cluster.state import preview
 
 
 def test_the_reason_is_the_whole_error_without_warnings_or_credentials():

@@ -10,9 +10,9 @@ import pytest
 
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
+from oxide_components.cluster.state.preview import read
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan import command
-from oxide_components.commands.plan.preview import read
 from oxide_components.commands.report_blocks import Line, Table
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.terminal import print_report

@@ -19,7 +19,7 @@ from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
 from oxide_components.cluster.identity import admin_address
 from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.identity.temporary_address import detection_refusal
-from oxide_components.commands.plan.preview import read
+from oxide_components.cluster.state.preview import read
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.engine.properties import load
 from oxide_components.errors import ConfigError

@@ -11,8 +11,8 @@ from urllib.parse import quote_plus
 
 import pytest
 
+from oxide_components.cluster.state.secret_strings import credentials_in, parts_of
 from oxide_components.commands.output.streams import filtered_output, hide, publishable
-from oxide_components.commands.state.secret_strings import credentials_in, parts_of
 from oxide_components.redaction import show
 from tests.support import ROOT
 

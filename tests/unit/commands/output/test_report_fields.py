@@ -3,6 +3,7 @@
 import pytest
 
 from oxide_components.cluster.nodes.preview.announcement import Effect
+from oxide_components.cluster.state.preview import read
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.output import streams
 from oxide_components.commands.output.secret_mask import SecretMask
@@ -10,7 +11,6 @@ from oxide_components.commands.output.streams import hide
 from oxide_components.commands.plan import command as plan_command
 from oxide_components.commands.plan.drains import drain_obstacles
 from oxide_components.commands.plan.node_steps import NodeStep
-from oxide_components.commands.plan.preview import read
 from oxide_components.commands.survey import workloads
 from oxide_components.commands.verify.checks import Check, Result, Status
 from oxide_components.commands.verify.report import Report

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.state.preview import read
 from oxide_components.commands.plan.claims import claim_losses
 from oxide_components.commands.plan.command import Plan, as_text, plan_of
-from oxide_components.commands.plan.preview import read
 from oxide_components.errors import OxideError
 
 OF_RELEASE = {"meta.helm.sh/release-name": "db", "meta.helm.sh/release-namespace": "shop"}

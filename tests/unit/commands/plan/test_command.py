@@ -9,11 +9,11 @@ import pytest
 
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.cluster.nodes.preview.announcement import Effect
+from oxide_components.cluster.state.preview import read
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.plan.command import Plan, as_text, plan_of
 from oxide_components.commands.plan.other_changes import OtherChange
-from oxide_components.commands.plan.preview import read
 from oxide_components.commands.state.stack import PulumiCli
 from tests.support.previews import FOLDER, SETTINGS
 

@@ -14,6 +14,14 @@ from pulumi.runtime.rpc import UNKNOWN
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER
 from oxide_components.clients.pulumi_errors import PulumiError
+from oxide_components.cluster.state.lost_resources import View
+from oxide_components.cluster.state.pending_creates import (
+    PARTS,
+    SAFE_TO_RECREATE,
+    PendingCreate,
+    existing_ids,
+    pending_resources,
+)
 from oxide_components.commands.recovery import recover
 from oxide_components.commands.recovery.recover import (
     taken_over,
@@ -22,14 +30,6 @@ from oxide_components.commands.recovery.recover import (
     with_lost,
 )
 from oxide_components.commands.state.accounts import Accounts
-from oxide_components.commands.state.lost_objects import View
-from oxide_components.commands.state.pending_creates import (
-    PARTS,
-    SAFE_TO_RECREATE,
-    PendingCreate,
-    existing_ids,
-    pending_resources,
-)
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.errors import OxideError

@@ -10,8 +10,8 @@ from pulumi.runtime import mocks
 from pulumi.runtime.mocks import MockMonitor
 
 from oxide_components.clients.hetzner.api import NETWORK
+from oxide_components.cluster.state.in_program import recorded_state
 from oxide_components.components.guards import moved, new_secrets
-from oxide_components.engine.recorded_state import recorded_state
 from tests.support.failed_program import finish_requests
 from tests.support.recording import prepare, run_program, shared_loop
 

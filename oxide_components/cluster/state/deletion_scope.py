@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .command_line import EngineCommand, matches_urn
+from oxide_components.engine.command_line import EngineCommand, matches_urn
 
 StateResource = Mapping[str, Any]
 """A resource in the output of `pulumi stack export`, which lists it after its dependencies."""

@@ -2,8 +2,8 @@
 
 import pytest
 
+from oxide_components.cluster.state.deletion_scope import deletion_scope
 from oxide_components.engine.command_line import parse_command
-from oxide_components.engine.deletion_scope import deletion_scope
 
 STATE = [
     {"urn": "provider"},

@@ -11,8 +11,7 @@ from pulumi.runtime.proto.resource_pb2 import ResourceInvokeRequest
 from pulumi.runtime.settings import get_monitor, grpc_error_to_exception
 
 from oxide_components.common.private_names import require
-
-from .program_data import program_data
+from oxide_components.engine.program_data import program_data
 
 State = Mapping[str, Mapping[str, Any]]
 """The `type` and `outputs` of each resource, by URN. The outputs include decrypted secrets."""

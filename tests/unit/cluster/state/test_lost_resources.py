@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from oxide_components.clients.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, PRIMARY_IP, SERVER
-from oxide_components.commands.state.lost_objects import View
-from oxide_components.commands.state.pending_creates import PendingCreate, existing_ids
+from oxide_components.cluster.state.lost_resources import View
+from oxide_components.cluster.state.pending_creates import PendingCreate, existing_ids
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_UID
 

@@ -1,0 +1,156 @@
+"""Parses the steps and diagnostics of `pulumi preview --json`."""
+
+import json
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.clients.pulumi_errors import with_size_advice
+from oxide_components.common.facts.firewall_rules import FOR_CURRENT
+from oxide_components.common.facts.naming import PLAN_DATA
+from oxide_components.engine.properties import is_known, load
+
+from .unknown_steps import unknown_steps
+
+_FRAME: Final = re.compile(r"^(error: )?(\S+ resource '\S+' has a problem: )?")
+"""Matches the prefix that Pulumi adds to an error message."""
+
+
+@dataclass(frozen=True)
+class Step:
+    """The planned operation on one resource, with its old and new properties."""
+
+    op: str
+    """Pulumi's operation, such as `same`, `update` or `create-replacement`."""
+    kind: str
+    dependencies: Sequence[str]
+    recorded: Mapping[str, Any]
+    """The resource's inputs and outputs in the state. Empty for a new resource."""
+    wanted: Mapping[str, Any]
+    """Inputs from the program. Empty for a resource that is being deleted."""
+    is_retained: bool = False
+    """Whether the resource has the option `retainOnDelete`."""
+    is_deleted_with: bool = False
+    """Whether the update also deletes the resource that its option `deletedWith` names."""
+    unknown_with: str = ""
+    """The chart, manifest or release that Pulumi could not preview. If set, `op` is a guess."""
+
+    @property
+    def is_replacement(self) -> bool:
+        return self.op in ("replace", "create-replacement", "delete-replaced")
+
+    @property
+    def deletes_object(self) -> bool:
+        """Whether the existing object is deleted, and not only removed from the state."""
+        is_skipped = self.is_retained or self.is_deleted_with
+        return (self.op == "delete" or self.is_replacement) and not is_skipped
+
+    def both[P](self, kind: type[P]) -> tuple[P | None, P | None]:
+        """
+        Return the resource's old and new properties as instances of the dataclass `kind`.
+
+        The old properties are None for a new resource, and the new properties are None for a
+        deleted one. The new properties can contain unknown values.
+        """
+        old, new = (
+            load(kind, values) if values else None for values in (self.recorded, self.wanted)
+        )
+        return old, new
+
+
+@dataclass(frozen=True)
+class Preview:
+    """The parsed result of `pulumi preview --json`."""
+
+    steps: Mapping[str, Step]
+    """The steps by URN, in dependency order, without components and providers."""
+    refusals: Sequence[str]
+    """The preview's errors. If there are any, `steps` is incomplete."""
+    messages: Sequence[tuple[str, str]]
+    """The diagnostics that are not errors, as (URN, text). The URN may be empty."""
+    warnings: Collection[str]
+    """The texts of the diagnostics that are warnings."""
+    facts: Mapping[str, Mapping[str, Any]]
+    """
+    The structured data that Oxide's resources logged for `oxide plan` during the preview, by URN.
+    See `progress.fact_text`.
+    """
+    urns: Collection[str]
+    """All resources that the preview has reached, including components and providers."""
+
+    def of(self, kind: str) -> list[Step]:
+        """Return the steps of all resources with the given type token."""
+        return [step for step in self.steps.values() if step.kind == kind]
+
+
+def read(text: str) -> Preview:
+    """Parse the output of `pulumi preview --json`."""
+    digest = json.loads(text)
+    steps = {}
+    refusals = []
+    messages = []
+    warnings = set()
+    facts = {}
+    # A refresh step has a new state even if the update then deletes the resource.
+    entries = [entry for entry in digest.get("steps") or () if entry["op"] != "refresh"]
+    deleted = {entry["urn"] for entry in entries if entry["op"] == "delete"}
+    unknown = unknown_steps(entries, digest.get("diagnostics") or ())
+    # A replaced resource has a delete step and a create step with the same URN. Process deletions
+    # first, so that the create step is the one that stays in `steps`.
+    for entry in sorted(entries, key=lambda entry: "newState" in entry):
+        old = entry.get("oldState") or {}
+        new = entry.get("newState") or {}
+        state = new or old
+        if state.get("custom") and not state["type"].startswith("pulumi:"):
+            needs = state.get("dependencies", ())
+            wanted = new.get("inputs", {})
+            recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
+            is_retained = bool(old.get("retainOnDelete"))
+            is_deleted_with = old.get("deletedWith") in deleted
+            step = Step(
+                entry["op"], state["type"], needs, recorded, wanted, is_retained, is_deleted_with
+            )
+            step = replace(step, unknown_with=unknown.get(entry["urn"], ""))
+            steps[entry["urn"]] = replace(step, op="same") if _moves_current(step) else step
+    for entry in digest.get("diagnostics") or ():
+        urn = entry.get("urn", "")
+        text = entry["message"].strip()
+        if text.startswith(PLAN_DATA):
+            facts[urn] = json.loads(text.removeprefix(PLAN_DATA))
+        elif entry["severity"] == "error":
+            refusals.append(with_size_advice(_FRAME.sub("", text)))
+        else:
+            messages.append((urn, text))
+            if entry["severity"] == "warning":
+                warnings.add(text)
+    urns = {entry["urn"] for entry in digest.get("steps") or ()}
+    return Preview(steps, refusals, messages, warnings, facts, urns)
+
+
+def _moves_current(step: Step) -> bool:
+    """
+    Return whether a step only updates a firewall with this machine's new public IP address.
+
+    In `adminCidrs`, the entry `current` stands for the public IP address of the machine that runs
+    Pulumi. The plan does not count a change of that address as a change.
+    """
+
+    def fixed(firewall: Mapping[str, Any]) -> object:
+        # Normalize the rules: the provider adds empty values and uses its own order.
+        rules = (
+            {
+                key: sorted(value) if isinstance(value, list) else value
+                for key, value in rule.items()
+                if value
+            }
+            for rule in firewall.get("rules") or ()
+            if not str(rule.get("description")).endswith(FOR_CURRENT)
+        )
+        texts = sorted(json.dumps(rule, sort_keys=True) for rule in rules)
+        return firewall.get("name"), firewall.get("labels"), texts
+
+    is_update = (step.op, step.kind) == ("update", FIREWALL)
+    is_comparable = is_update and is_known(step.wanted.get("rules"))
+    return is_comparable and fixed(step.recorded) == fixed(step.wanted)
