@@ -5,7 +5,7 @@ existing load balancers and volumes. Server prices are looked up elsewhere.
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Network
 from math import nan
 from typing import Any, NamedTuple
 
@@ -15,6 +15,8 @@ from hcloud.servers import BoundServer
 
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
+
+from .balancer_owner import Owner, balancer_owner
 
 
 class BilledServer(NamedTuple):
@@ -84,7 +86,6 @@ def look_up_billing(
         )
         return sum(balancer_prices.get(offer, nan) for offer in offers)
 
-    networks = {link.network.id for server in servers for link in server.private_net or ()}
     balancers = client.load_balancers.get_all() if servers else []
     selector = f"{naming.LABEL_CLUSTER}={cluster}"
     volumes = client.volumes.get_all(label_selector=selector) if servers else []
@@ -100,9 +101,7 @@ def look_up_billing(
             for balancer in balancers
             if balancer.labels.get(naming.LABEL_CLUSTER) == cluster
         ),
-        service_balancers=price_of(
-            balancer for balancer in balancers if _serves(balancer, networks, subnet)
-        ),
+        service_balancers=price_of(_of_services(client, balancers, subnet, servers)),
         volumes=per_gigabyte * sum(volume.size for volume in volumes),
     )
 
@@ -111,14 +110,21 @@ def _monthly(kind: Mapping[str, Any]) -> dict[str, float]:
     return {price["location"]: float(price["price_monthly"]["net"]) for price in kind["prices"]}
 
 
-def _serves(balancer: BoundLoadBalancer, networks: set[int], worker_subnet: IPv4Network) -> bool:
-    """
-    Return whether a load balancer belongs to a Kubernetes Service of this cluster.
-
-    It must be attached to one of the cluster's `networks`. Several clusters can share a network, so
-    its private IP must also be in this cluster's worker subnet.
-    """
-    return SERVICE_LABEL in balancer.labels and any(
-        link.network.id in networks and IPv4Address(link.ip) in worker_subnet
-        for link in balancer.private_net or ()
-    )
+def _of_services(
+    client: Client,
+    balancers: Sequence[BoundLoadBalancer],
+    subnet: IPv4Network,
+    servers: Sequence[BoundServer],
+) -> list[BoundLoadBalancer]:
+    """Return those of the cluster's Services, including the unsure ones."""
+    if not any(SERVICE_LABEL in balancer.labels for balancer in balancers):
+        return []
+    own_ids = {server.id for server in servers}
+    others = [server for server in client.servers.get_all() if server.id not in own_ids]
+    networks = {link.network.id for server in servers for link in server.private_net or ()}
+    return [
+        balancer
+        for balancer in balancers
+        for network in networks
+        if balancer_owner(balancer, network, [str(subnet)], others) is not Owner.FOREIGN
+    ]

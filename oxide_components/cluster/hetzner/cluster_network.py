@@ -8,6 +8,7 @@ from hcloud.load_balancers import BoundLoadBalancer
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerObject, noun
+from oxide_components.clients.hetzner.balancer_owner import Owner, balancer_owner, is_in_subnets
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.engine.properties import Properties, record
@@ -27,19 +28,22 @@ class ClusterNetwork(Properties):
         return self.cluster_name
 
     def has(self, resource: BoundServer | BoundLoadBalancer) -> bool:
-        """
-        Return whether a server or load balancer has an IP address in one of the cluster's subnets.
-
-        The network may be shared with other clusters, but each subnet belongs to only one cluster.
-        """
-        return any(
-            link.network.id == int(self.network_id) and self.has_address(link.ip)
-            for link in resource.private_net
-        )
+        """Return whether a server or load balancer has an IP address in the cluster's subnets."""
+        return is_in_subnets(resource, int(self.network_id), self.subnets)
 
     def has_address(self, address: str) -> bool:
         """Return whether an IP address is in one of the cluster's subnets."""
         return any(ip_address(address) in IPv4Network(subnet) for subnet in self.subnets)
+
+    def owner_of(
+        self, balancer: BoundLoadBalancer, other_servers: Collection[BoundServer]
+    ) -> Owner:
+        """
+        Return whether a load balancer is that of one of this cluster's Services.
+
+        `other_servers` are the project's servers that do not belong to the cluster.
+        """
+        return balancer_owner(balancer, int(self.network_id), self.subnets, other_servers)
 
     def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
         """

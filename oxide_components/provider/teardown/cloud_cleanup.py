@@ -17,6 +17,7 @@ from hcloud.networks import Network, NetworkRoute
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.hetzner.api import HetznerError, HetznerObject, unless_gone
+from oxide_components.clients.hetzner.balancer_owner import Owner
 from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.cluster.hetzner.address_swap import unfinished_swaps
 from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
@@ -74,6 +75,22 @@ class CloudCleanupProps(ClusterNetwork):
     """The setting `deletionProtection`. `protections` reads it from the inputs of each run."""
 
 
+def destroyed_balancers(project: Project, network: ClusterNetwork) -> list[BoundLoadBalancer]:
+    """
+    Return the load balancers that a destroy deletes, or only detaches if they are protected.
+
+    Without the cluster's servers, its own can look unsure. So those count too, and `DestroyGuard`
+    has refused the destroy for any that was unsure before.
+    """
+    others = [server for server in project.all("server") if not project.owns(server)]
+    return [
+        balancer
+        for balancer in project.all("load balancer", SERVICE_LABEL)
+        if network.owner_of(balancer, others) is not Owner.FOREIGN
+        or is_test_balancer(balancer, network.cluster_name, network.network_id)
+    ]
+
+
 class Leftovers:
     """A cluster's load balancers, routes and volumes at Hetzner that Pulumi does not manage."""
 
@@ -82,14 +99,7 @@ class Leftovers:
         self._props = props
         self._urn = props.urn
         self._network = project.network(int(props.network_id))
-        others = {server.id for server in project.all("server") if not project.owns(server)}
-        balancers = project.all("load balancer", SERVICE_LABEL)
-        self._balancers = [
-            balancer
-            for balancer in balancers
-            if props.is_of_service(balancer, others)
-            or is_test_balancer(balancer, props.cluster_name, props.network_id)
-        ]
+        self._balancers = destroyed_balancers(project, props)
         self._volumes = project.volumes(int(props.network_id))
         self._kept = kept_volumes(self._volumes, delete_volumes=props.delete_volumes)
 

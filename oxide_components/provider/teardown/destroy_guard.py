@@ -15,6 +15,7 @@ from hcloud.networks import BoundNetwork
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerObject, Kind
+from oxide_components.clients.hetzner.balancer_owner import Owner
 from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
 from oxide_components.cluster.hetzner.deletion_refusals import (
     is_protected,
@@ -151,7 +152,7 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         Handovers.of(props).record_uid(uid)
     nodes = [server for server in inside if props.is_own(server, is_marked=bool(marked))]
     foreign: list[HetznerObject] = [("server", server) for server in inside if server not in nodes]
-    others = {server.id for server in servers if not project.owns(server)}
+    others = [server for server in servers if not project.owns(server)]
     balancers = project.all("load balancer")
     foreign += [
         ("load balancer", balancer)
@@ -159,7 +160,7 @@ def _obstacles(project: Project, props: DestroyGuardProps, stack: StackObjects) 
         # Ignore load balancers of Services: `CloudCleanup` deletes them before the subnets.
         if is_inside(balancer)
         and not project.owns(balancer)
-        and not props.is_of_service(balancer, others)
+        and props.owner_of(balancer, others) is Owner.FOREIGN
     ]
     foreign = [resource for resource in foreign if not stack.will_leave(*resource)]
     neighbors = _destroyed_neighbors(props, stack)
@@ -212,26 +213,17 @@ def _ambiguous_balancers(
     """
     Return an error message for each load balancer that may be another tool's.
 
-    Without a server as its target, only its subnet shows the owner. Oxide's clusters keep to their
-    subnets, but others need not. `CloudCleanup` cannot decide this: by then, the targets are gone.
+    `CloudCleanup` cannot decide this: by then, the cluster's own have lost their targets too.
     """
-    is_shared = any(
-        str(link.network.id) == props.network_id
-        for server in staying
-        if naming.LABEL_CLUSTER not in server.labels
-        for link in server.private_net or ()
-    )
     return [
         f"load balancer {balancer.name} has no server as its target, so it may belong to another "
         f"cluster in the network. If it does, detach it (`hcloud load-balancer detach-from-network "
         f"{balancer.id} --network {props.network_id}`). Otherwise delete it (`hcloud load-balancer "
         f"delete {balancer.id}`)"
         for balancer in balancers
-        if is_shared
+        if props.owner_of(balancer, staying) is Owner.UNSURE
         # `CloudCleanup` only detaches a protected one.
         and not is_protected(balancer)
-        and props.is_of_service(balancer, ())
-        and not any(target.server for target in balancer.targets or ())
         and not is_test_balancer(balancer, props.cluster_name, props.network_id)
     ]
 
@@ -253,12 +245,11 @@ def _is_cleaned_up(
 ) -> bool:
     """Return whether a cluster's `CloudCleanup` takes the object out of the network."""
     kind, hetzner_object = resource
-    others = {
-        server.id for server in servers if not belongs(server.labels, cluster.cluster_name, None)
-    }
     if kind == "load balancer":
-        return cluster.is_of_service(hetzner_object, others)
-    return hetzner_object.id not in others and naming.NODE_GROUP_LABEL in hetzner_object.labels
+        others = [one for one in servers if not belongs(one.labels, cluster.cluster_name, None)]
+        return cluster.owner_of(hetzner_object, others) is not Owner.FOREIGN
+    labels = hetzner_object.labels
+    return belongs(labels, cluster.cluster_name, None) and naming.NODE_GROUP_LABEL in labels
 
 
 def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:
