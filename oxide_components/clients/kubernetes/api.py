@@ -22,8 +22,10 @@ from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.private_files import private_file
 from oxide_components.errors import OxideError, listed
 
+from .kube_object import KubeObject
 from .kubeconfig import credentials
 from .objects import CORDONED, KubeNode, claims_of
+from .pods import Pod
 
 QUICK_API_TIMEOUT = 5.0
 """
@@ -201,19 +203,38 @@ class KubernetesApi:
         """Return the items of a list request. `path` can include selectors."""
         return (self.call("GET", path) or {}).get("items") or []
 
-    def node(self, name: str) -> KubeNode | None:
-        """Return the Node object, or None if it does not exist."""
-        node = self.call("GET", f"/api/v1/nodes/{name}")
-        return KubeNode(node) if node else None
+    def all[T: KubeObject](
+        self, kind: type[T], namespace: str = "", *, labels: str = "", fields: str = ""
+    ) -> list[T]:
+        """List the objects of a kind. `labels` and `fields` are selectors, such as `app=web`."""
+        selectors = {"labelSelector": labels, "fieldSelector": fields}
+        query = "&".join(
+            f"{name}={quote(selector, safe='/!,')}"
+            for name, selector in selectors.items()
+            if selector
+        )
+        path = f"{kind.collection(namespace)}?{query}".removesuffix("?")
+        return [*map(kind, self.items(path))]
 
-    def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
-        """Return the pod, or None if it does not exist."""
-        return self.call("GET", f"/api/v1/namespaces/{namespace}/pods/{name}")
+    def get[T: KubeObject](self, kind: type[T], name: str, namespace: str = "") -> T | None:
+        """Return one object, or None if it does not exist."""
+        raw = self.call("GET", f"{kind.collection(namespace)}/{name}")
+        return kind(raw) if raw else None
+
+    def patch[T: KubeObject](self, target: T, patch: Mapping[str, Any]) -> T | None:
+        """Apply a JSON merge patch. Return the new object, or None if it no longer exists."""
+        raw = self.call("PATCH", target.path, patch, MERGE_PATCH)
+        return None if raw is None else type(target)(raw)
+
+    def node(self, name: str) -> KubeNode | None:
+        return self.get(KubeNode, name)
+
+    def pod(self, namespace: str, name: str) -> Pod | None:
+        return self.get(Pod, name, namespace)
 
     def list_nodes(self, selector: str = "") -> list[KubeNode]:
         """Return all Node objects, or only those that match a label selector."""
-        query = f"?labelSelector={quote(selector)}" if selector else ""
-        return [KubeNode(node) for node in self.items(f"/api/v1/nodes{query}")]
+        return self.all(KubeNode, labels=selector)
 
     def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
         """Return the names of the PersistentVolumes that are bound to the pods' PVCs."""

@@ -1,13 +1,15 @@
 """Typed accessors for Kubernetes Node and Pod objects."""
 
 import re
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from oxide_components.common.facts.image_factory import VIRTUAL_EXTENSIONS
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+
+from .fields import flag, json_list, text, text_map, texts
+from .kube_object import KubeObject
 
 CORDONED: Final = "oxide/cordoned"
 """Annotation on a node that Oxide has cordoned. Oxide uncordons only nodes that have it."""
@@ -44,48 +46,63 @@ _SYSTEM_NAME = re.compile(r"^Talos \((v[^)]+)\)$")
 """Extracts the Talos version from a Node's `osImage`."""
 
 
-@dataclass
-class KubeNode:
-    """A snapshot of one Node object. Missing string fields are empty."""
+class KubeNode(KubeObject):
+    """A Node object."""
 
-    raw: Mapping[str, Any]
+    plural = "nodes"
 
-    def __post_init__(self) -> None:
-        metadata = self.raw.get("metadata") or {}
-        self.name: str = metadata.get("name", "")
-        self.labels: Mapping[str, str] = metadata.get("labels") or {}
-        self.resource_version: str = metadata.get("resourceVersion", "")
-        self.has_cordon_annotation = CORDONED in (metadata.get("annotations") or {})
-        """
-        Whether the node has the `oxide/cordoned` annotation. `kubectl uncordon` does not remove it,
-        so the node may no longer be cordoned.
-        """
+    is_cordoned = flag("spec.unschedulable")
+    taints = json_list("spec.taints")
+    provider_id = text("spec.providerID")
+    """The server's ID, such as `hcloud://123`, once the cloud controller has set it."""
+    allocatable = text_map("status.allocatable")
+    volumes_in_use = texts("status.volumesInUse")
+    boot_id = text("status.nodeInfo.bootID")
+    system_uuid = text("status.nodeInfo.systemUUID")
+    kubelet_version = text("status.nodeInfo.kubeletVersion")
+    _os_image = text("status.nodeInfo.osImage")
+    _addresses = json_list("status.addresses")
 
-        self.change: str = (metadata.get("annotations") or {}).get(CHANGING, "")
-        self.own_taints: str = (metadata.get("annotations") or {}).get(TAINTS, "")
+    @property
+    def is_ready(self) -> bool:
+        return self.has_condition("Ready")
 
-        self._spec = self.raw.get("spec") or {}
-        self.is_cordoned = bool(self._spec.get("unschedulable"))
-        self.taints: Sequence[Mapping[str, Any]] = self._spec.get("taints") or ()
-        self.provider_id: str = self._spec.get("providerID") or ""
-        """The server's ID, such as `hcloud://123`, once the cloud controller has set it."""
-
-        self._status = self.raw.get("status") or {}
-        self.allocatable: Mapping[str, str] = self._status.get("allocatable") or {}
-        self.internal_address = next(iter(self.addresses("InternalIP")), "")
-        self.is_ready: bool = ready_condition(self.raw).get("status") == "True"
-        self.reported_at: str | None = ready_condition(self.raw).get("lastHeartbeatTime")
+    @property
+    def reported_at(self) -> str | None:
         """
         Time at which the kubelet last reported the node's status. The kubelet reports when it
         starts, and then every few minutes.
         """
+        return ready_condition(self.raw).get("lastHeartbeatTime")
 
-        reported = self._status.get("nodeInfo") or {}
-        self.boot_id: str = reported.get("bootID", "")
-        self.kubelet_version: str = reported.get("kubeletVersion", "")
-        system = _SYSTEM_NAME.search(reported.get("osImage", ""))
-        self.talos_version = system[1] if system else None
+    @property
+    def talos_version(self) -> str | None:
         """The Talos version that the kubelet reports, such as v1.13.9."""
+        system = _SYSTEM_NAME.search(self._os_image)
+        return system[1] if system else None
+
+    @property
+    def internal_address(self) -> str:
+        return next(iter(self.addresses("InternalIP")), "")
+
+    @property
+    def change(self) -> str:
+        return self.annotations.get(CHANGING, "")
+
+    @property
+    def own_taints(self) -> str:
+        return self.annotations.get(TAINTS, "")
+
+    def has_taint(self, key: str) -> bool:
+        return any(taint.get("key") == key for taint in self.taints)
+
+    @property
+    def has_cordon_annotation(self) -> bool:
+        """
+        Whether the node has the `oxide/cordoned` annotation. `kubectl uncordon` does not remove it,
+        so the node may no longer be cordoned.
+        """
+        return CORDONED in self.annotations
 
     @property
     def needs_restoring(self) -> bool:
@@ -115,8 +132,7 @@ class KubeNode:
 
     def addresses(self, *kinds: str) -> list[str]:
         """Return the node's addresses of the given types, such as InternalIP."""
-        addresses = self._status.get("addresses") or ()
-        return [str(address["address"]) for address in addresses if address["type"] in kinds]
+        return [str(address["address"]) for address in self._addresses if address["type"] in kinds]
 
     @property
     def not_ready_since(self) -> datetime | None:
@@ -124,13 +140,12 @@ class KubeNode:
         return datetime.fromisoformat(since) if since and not self.is_ready else None
 
     def is_newer_than(self, moment: datetime) -> bool:
-        created = self.raw["metadata"].get("creationTimestamp")
-        return bool(created) and datetime.fromisoformat(created) >= moment
+        return self.created_at >= moment
 
     @property
     def extensions(self) -> set[str]:
         """Talos lists an extension as a label, or as an annotation if its version is too long."""
-        keys = [*self.labels, *(self.raw["metadata"].get("annotations") or {})]
+        keys = [*self.labels, *self.annotations]
         names = {key.removeprefix(_EXTENSION) for key in keys if key.startswith(_EXTENSION)}
         return names - VIRTUAL_EXTENSIONS
 
@@ -153,7 +168,7 @@ class KubeNode:
     @property
     def no_network_reason(self) -> str | None:
         """The reason why the node's pods have no network, or None if they have one."""
-        if any(taint.get("key") == NETWORK_NOT_READY for taint in self.taints):
+        if self.has_taint(NETWORK_NOT_READY):
             return f"its Cilium agent is not up (taint {NETWORK_NOT_READY})"
         return None
 

@@ -1,13 +1,14 @@
 """Typed accessors for Kubernetes Services and the pods behind them."""
 
-from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote
 
 from .api import KubernetesApi
 from .drain import is_finished
-from .objects import qualified_name, readiness_changed_at, ready_condition
+from .fields import field, flag, is_present, text, text_map
+from .kube_object import KubeObject
+from .objects import readiness_changed_at, ready_condition
 from .scheduling import Pod
 
 _LONGEST_START: Final = timedelta(minutes=2)
@@ -16,18 +17,29 @@ _LONGEST_PENDING: Final = timedelta(minutes=15)
 """Covers a pod that stays Pending until a rebooted node is back."""
 
 
-class Service:
-    def __init__(self, raw: Mapping[str, Any]) -> None:
-        metadata = raw["metadata"]
-        spec = raw["spec"]
-        self.name = qualified_name(raw)
-        self.namespace: str = metadata["namespace"]
-        self.uid: str = metadata["uid"]
-        self.annotations: Mapping[str, str] = metadata.get("annotations") or {}
-        self.selector: Mapping[str, str] = spec.get("selector") or {}
-        self.has_balancer = spec.get("type") == "LoadBalancer" and "loadBalancerClass" not in spec
-        self.is_local = spec.get("externalTrafficPolicy") == "Local" and bool(self.selector)
+class Service(KubeObject):
+    plural = "services"
+
+    type = text("spec.type")
+    selector = text_map("spec.selector")
+    cluster_ip = text("spec.clusterIP")
+    has_address = flag("status.loadBalancer.ingress")
+    balancer_ips = field(
+        "status.loadBalancer.ingress",
+        lambda entries: [str(entry["ip"]) for entry in entries or () if entry.get("ip")],
+    )
+    _has_balancer_class = is_present("spec.loadBalancerClass")
+    _traffic_policy = text("spec.externalTrafficPolicy")
+
+    @property
+    def has_balancer(self) -> bool:
+        """A Service with a loadBalancerClass belongs to a controller other than Hetzner's."""
+        return self.type == "LoadBalancer" and not self._has_balancer_class
+
+    @property
+    def is_local(self) -> bool:
         """Whether only nodes with its pods serve it. All nodes serve a Gateway."""
+        return self._traffic_policy == "Local" and bool(self.selector)
 
     def selects(self, pod: Pod) -> bool:
         metadata = pod["metadata"]
@@ -43,7 +55,7 @@ class Service:
 
 
 def list_services(api: KubernetesApi) -> list[Service]:
-    return [Service(service) for service in api.items("/api/v1/services")]
+    return api.all(Service)
 
 
 def node_of(pod: Pod) -> str:

@@ -8,9 +8,12 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from .api import KubernetesApi
+from .containers import Container
+from .fields import json_object, number, parts, text
 from .helm_history import NAMESPACE
+from .kube_object import KubeObject
 from .pod_status import PodStatus
-from .release_objects import WORKLOADS, ready_pods
+from .volumes import PersistentVolumeClaim
 
 _APPS: Final = "/apis/apps/v1"
 _REVISION: Final = "deployment.kubernetes.io/revision"
@@ -53,22 +56,23 @@ class Pods:
         return {pod.node for pod in (*self.current, *self.outdated)}
 
 
-class Workload:
-    """A snapshot of one workload."""
+class Workload(KubeObject):
+    """A DaemonSet, Deployment or StatefulSet."""
 
-    def __init__(self, kind: str, raw: Mapping[str, Any]) -> None:
-        self.kind = kind
-        self._metadata = raw["metadata"]
-        self._annotations = self._metadata.get("annotations") or {}
-        self._spec = raw["spec"]
-        self._status = raw.get("status") or {}
-        self._strategy = self._spec.get("updateStrategy") or self._spec.get("strategy") or {}
-        self.name: str = self._metadata["name"]
-        self.namespace: str = self._metadata["namespace"]
-        self.uid: str = self._metadata["uid"]
-        self.addon: str = self._annotations.get("meta.helm.sh/release-name", self.name)
+    api_root = _APPS
+
+    desired = number("spec.replicas", 1)
+    ready = number("status.readyReplicas")
+    containers = parts("spec.template.spec.containers", Container)
+    _metadata = json_object("metadata")
+    _spec = json_object("spec")
+    _status = json_object("status")
+    _strategy = json_object("spec.updateStrategy")
+
+    @property
+    def addon(self) -> str:
         """The name of its Helm release, or its own name if it has none."""
-        _, self.desired = ready_pods({**raw, "kind": kind})
+        return self.release_name or self.name
 
     def __str__(self) -> str:
         return f"{self.kind} {self.name}"
@@ -87,7 +91,7 @@ class Workload:
         """Changes with each rollout that the controller has observed, including a revert."""
         if self.kind == "Deployment":
             # A Deployment's generation also counts changes of its annotations.
-            return f"{self._annotations.get(_REVISION)}/{self.desired}"
+            return f"{self.annotations.get(_REVISION)}/{self.desired}"
         return str(self._metadata["generation"])
 
     @property
@@ -116,8 +120,7 @@ class Workload:
         return int(limit)
 
     def reloaded(self, api: KubernetesApi) -> Workload | None:
-        raw = api.call("GET", f"{self._path(f'{self.kind.lower()}s')}/{self.name}")
-        return Workload(self.kind, raw) if raw else None
+        return api.get(type(self), self.name, self.namespace)
 
     def template(self, api: KubernetesApi) -> Template:
         if self.kind == "Deployment":
@@ -147,7 +150,7 @@ class Workload:
     def _is_current(self, replica_set: Mapping[str, Any]) -> bool:
         revision = replica_set["metadata"]["annotations"].get(_REVISION)
         has_template = _without_hash(replica_set["spec"]) == _without_hash(self._spec)
-        return has_template and revision == self._annotations.get(_REVISION)
+        return has_template and revision == self.annotations.get(_REVISION)
 
     def _changed_at(self, revision: Mapping[str, Any]) -> datetime | None:
         """A change that only removes fields, as many reverts do, shows only in the revision."""
@@ -193,14 +196,33 @@ class Workload:
         return [item for item in items if _is_owned(item, owners)]
 
 
+class DaemonSet(Workload):
+    plural = "daemonsets"
+
+    desired = number("status.desiredNumberScheduled")
+    ready = number("status.numberReady")
+
+
+class Deployment(Workload):
+    plural = "deployments"
+
+    _strategy = json_object("spec.strategy")
+
+
+class StatefulSet(Workload):
+    plural = "statefulsets"
+
+    claim_templates = parts("spec.volumeClaimTemplates", PersistentVolumeClaim)
+    first_ordinal = number("spec.ordinals.start")
+    claim_retention_when_scaled = text("spec.persistentVolumeClaimRetentionPolicy.whenScaled")
+
+
 def system_workloads(api: KubernetesApi) -> list[Workload]:
     """Return the Deployments in kube-system, and all workloads of the Helm releases there."""
-    deployments = api.items(f"{_APPS}/namespaces/{NAMESPACE}/deployments")
-    workloads = [Workload("Deployment", raw) for raw in deployments if not _is_released(raw)]
-    selector = quote("app.kubernetes.io/managed-by=Helm")
-    for kind in WORKLOADS:
-        items = api.items(f"{_APPS}/{kind.lower()}s?labelSelector={selector}")
-        workloads += [Workload(kind, raw) for raw in items if _is_released(raw)]
+    deployments = api.all(Deployment, NAMESPACE)
+    workloads: list[Workload] = [entry for entry in deployments if not _is_released(entry)]
+    for kind in (DaemonSet, Deployment, StatefulSet):
+        workloads += filter(_is_released, api.all(kind, labels="app.kubernetes.io/managed-by=Helm"))
     return workloads
 
 
@@ -211,9 +233,8 @@ def _without_hash(spec: Mapping[str, Any]) -> dict[str, Any]:
     return {**spec["template"], "metadata": {**metadata, "labels": labels}}
 
 
-def _is_released(raw: Mapping[str, Any]) -> bool:
-    annotations = raw["metadata"].get("annotations") or {}
-    return annotations.get("meta.helm.sh/release-namespace") == NAMESPACE
+def _is_released(workload: Workload) -> bool:
+    return workload.release_namespace == NAMESPACE
 
 
 def _is_owned(raw: Mapping[str, Any], owners: Collection[str]) -> bool:

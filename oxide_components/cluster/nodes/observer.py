@@ -201,9 +201,8 @@ class Observer:
         if not node.is_ready:
             return False
         with suppress(ApiUnavailableError):
-            pod = self._api.pod("kube-system", f"{component}-{node.name}") or {}
-            containers = pod.get("status", {}).get("containerStatuses") or ()
-            return any(container.get("restartCount") for container in containers)
+            if pod := self._api.pod("kube-system", f"{component}-{node.name}"):
+                return any(container.restart_count for container in pod.container_statuses)
         return False
 
     def _may_be_bootstrapped(self, view: ClusterView) -> bool:

@@ -125,7 +125,7 @@ class ServicePods:
 
 
 def _no_successor_reason(services: Iterable[Service]) -> str | None:
-    names = listed(sorted(service.name for service in services))
+    names = listed(sorted(service.qualified_name for service in services))
     return f"Service {names} has no Ready pod on another node" if names else None
 
 

@@ -59,7 +59,7 @@ class Targets:
     def last_target_reason(self, peers: Sequence[KubeNode]) -> str | None:
         """Name the load balancers that only this node serves, although one of the `peers` could."""
         names = [
-            service.name
+            service.qualified_name
             for service, balancer in self._balancers()
             if self._awaits_successor(service, balancer, peers)
         ]
@@ -73,7 +73,7 @@ class Targets:
         for service, balancer in self._balancers():
             healthy = {target for target, ports in _healthy_ports(balancer).items() if ports}
             if healthy > {self._node.provider_id}:
-                names.append(service.name)
+                names.append(service.qualified_name)
         if not names:
             return None
         return f"the cloud controller has not removed it for Service {listed(names)}"

@@ -34,7 +34,8 @@ class RollingWorkloads(StoredObjects):
         metadata = {"name": name, "namespace": "kube-system", "uid": name, **owned_by(name)}
         metadata["generation"] = generation
         metadata["annotations"][REVISION] = str(generation)
-        spec = {"selector": {}, "replicas": desired, "strategy": {"type": strategy}}
+        spec = {"selector": {}, "replicas": desired}
+        spec["strategy" if kind == "Deployment" else "updateStrategy"] = {"type": strategy}
         spec["template"] = {"metadata": {"labels": {}}, "spec": "new"}
         metadata["managedFields"] = [
             {"time": _ago(9000)},

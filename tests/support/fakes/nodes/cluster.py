@@ -10,6 +10,7 @@ import yaml
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.talosctl import NoAnswerError, TalosError
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.nodes.etcd import FakeEtcd
@@ -320,15 +321,17 @@ class FakeCluster(KubernetesApi):
                 condition["lastTransitionTime"] = (datetime.now(UTC) - elapsed).isoformat()
         return node
 
-    def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
+    def pod(self, namespace: str, name: str) -> Pod | None:
         assert namespace == "kube-system"
-        return {
-            "metadata": {
-                "name": name,
-                "annotations": {_CONFIG_VERSION: self.outdated_pods.get(name, "7")},
-            },
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]},
-        }
+        return Pod(
+            {
+                "metadata": {
+                    "name": name,
+                    "annotations": {_CONFIG_VERSION: self.outdated_pods.get(name, "7")},
+                },
+                "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+            }
+        )
 
     def not_ready_reason(self, server: str) -> str | None:
         address = server.removeprefix("https://").partition(":")[0]

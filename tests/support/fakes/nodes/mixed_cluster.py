@@ -6,6 +6,7 @@ from typing import Any
 
 import yaml
 
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.talosctl import TalosError
 from tests.support.etcd_files import SNAPSHOT
 from tests.support.fakes.clock import Clock
@@ -87,10 +88,10 @@ class MixedCluster(FakeCluster):
         """Schematic that the node runs after its next boot."""
         return self._images.get(name, self.schematics[name])
 
-    def pod(self, namespace: str, name: str) -> dict[str, Any] | None:
+    def pod(self, namespace: str, name: str) -> Pod | None:
         pod = super().pod(namespace, name)
         if pod is not None and name in self.unready_pods:
-            pod["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
+            pod.raw["status"]["conditions"] = [{"type": "Ready", "status": "False"}]
         return pod
 
     def items(self, path: str) -> list[dict[str, Any]]:

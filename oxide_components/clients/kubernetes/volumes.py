@@ -1,0 +1,67 @@
+"""The PersistentVolume, PersistentVolumeClaim, VolumeAttachment and StorageClass."""
+
+from typing import Final
+
+from .fields import flag, json_list, part, text, text_map, texts
+from .kube_object import KubeObject, Reference
+
+_STORAGE_API: Final = "/apis/storage.k8s.io/v1"
+
+
+class PersistentVolume(KubeObject):
+    plural = "persistentvolumes"
+
+    phase = text("status.phase", "Pending")
+    claim = part("spec.claimRef", Reference)
+    """Its PVC. The UID is empty if the volume is only reserved for a PVC of that name."""
+    reclaim_policy = text("spec.persistentVolumeReclaimPolicy")
+    storage_class = text("spec.storageClassName")
+    capacity = text("spec.capacity.storage", "0")
+    access_modes = texts("spec.accessModes")
+    volume_mode = text("spec.volumeMode")
+    driver = text("spec.csi.driver")
+    """The name of its CSI driver. Empty for other kinds of volumes."""
+    volume_handle = text("spec.csi.volumeHandle")
+    publish_secret = part("spec.csi.nodePublishSecretRef", Reference)
+    node_terms = json_list("spec.nodeAffinity.required.nodeSelectorTerms")
+    """The terms of its node affinity. Empty if any node can use it."""
+    _local_path = text("spec.local.path")
+    _host_path = text("spec.hostPath.path")
+
+    @property
+    def directory(self) -> str:
+        """The path of a `local` or `hostPath` volume. Empty for others."""
+        return self._local_path or self._host_path
+
+
+class PersistentVolumeClaim(KubeObject):
+    plural = "persistentvolumeclaims"
+
+    volume_name = text("spec.volumeName")
+    storage_class = text("spec.storageClassName")
+    request = text("spec.resources.requests.storage", "0")
+    access_modes = texts("spec.accessModes")
+    volume_mode = text("spec.volumeMode")
+
+
+class VolumeAttachment(KubeObject):
+    api_root = _STORAGE_API
+    plural = "volumeattachments"
+
+    node_name = text("spec.nodeName")
+    volume_name = text("spec.source.persistentVolumeName")
+    is_attached = flag("status.attached")
+
+
+class StorageClass(KubeObject):
+    api_root = _STORAGE_API
+    plural = "storageclasses"
+
+    provisioner = text("provisioner")
+    reclaim_policy = text("reclaimPolicy")
+    parameters = text_map("parameters")
+    mount_options = texts("mountOptions")
+
+    @property
+    def is_default(self) -> bool:
+        return self.annotations.get("storageclass.kubernetes.io/is-default-class") == "true"
