@@ -104,21 +104,23 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             self._warn_of_missing_prerequisites(news)
         if olds and olds.kind == "server" and _is_replaced_without_refresh(olds):
             with suppress(OxideError):
-                if not _candidates(Project.of(olds.run, olds.cluster_name, LOOKUP_TIMEOUT), olds):
+                if not candidates_for(
+                    Project.of(olds.run, olds.cluster_name, LOOKUP_TIMEOUT), olds
+                ):
                     log_warning(
                         news.urn,
                         f"{olds.name} has no server at Hetzner, so `--replace` will fail when it "
                         f"tries to delete the server. Run `{recreation_command(olds.name)}` "
                         "instead, which creates a new server",
                     )
-        refusal = olds and olds.kind == "server" and _takeover_refusal(olds, news)
+        refusal = olds and olds.kind == "server" and takeover_refusal(olds, news)
         return [refusal] if refusal else []
 
     def _warn_of_missing_prerequisites(self, server: DeletionProps) -> None:
         if not is_known(server.uses_subnet):
             return
         missing = self._prerequisites.newly_missing(
-            server.run.account, server.uses_subnet, _used_objects(server)
+            server.run.account, server.uses_subnet, used_objects(server)
         )
         if missing:
             log_warning(
@@ -138,12 +140,12 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                 # A refresh must succeed even if Hetzner is unreachable.
                 with suppress(OxideError):
                     project = Project.for_preview(props.run, props.cluster_name)
-                    cache.is_cluster_missing = _is_cluster_missing(project, props)
+                    cache.is_cluster_missing = lacks_cluster(project, props)
         return replace(props, is_gone=cache.is_cluster_missing or None)
 
     def delete(self, props: DeletionProps) -> None:
         """Delete the server or placement group. It is not an error if it is already gone."""
-        if _is_declared(props, props.name):
+        if is_declared(props, props.name):
             # The program still declares the object, so keep it. Only the `Deletion` resource was
             # renamed or replaced.
             return
@@ -153,13 +155,11 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
             return
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
         with _advised(props, _AGAIN):
-            resource = _find(project, props)
-            is_cluster_missing = not (resource or props.is_gone) and _is_cluster_missing(
-                project, props
-            )
+            resource = find_object(project, props)
+            is_cluster_missing = not (resource or props.is_gone) and lacks_cluster(project, props)
         with _advised(props):
             if is_cluster_missing:
-                raise OxideError(_missing_cluster_refusal(props))
+                raise OxideError(missing_cluster_refusal(props))
             if resource and props.kind == "server":
                 # A pool with `join` that the program has dropped has no `Roster` in this run.
                 role = props.labels.get(naming.LABEL_ROLE)
@@ -167,8 +167,8 @@ class DeletionLifeCycle(LifeCycle[DeletionProps]):
                     props.run, props.name, needs_roster=role == naming.ROLE_CONTROL_PLANE
                 )
         with _advised(props, _AGAIN):
-            if resource and not _is_in_use(project, props, resource):
-                _delete(props, resource)
+            if resource and not is_in_use(project, props, resource):
+                delete_object(props, resource)
 
 
 class Deletion(Resource[DeletionProps], life_cycle=DeletionLifeCycle, keeps_dependencies=("uses",)):
@@ -187,13 +187,13 @@ def _advised(props: DeletionProps, fix: str = "") -> Iterator[None]:
         ) from None
 
 
-def _is_declared(props: DeletionProps, name: str) -> bool:
+def is_declared(props: DeletionProps, name: str) -> bool:
     """Return whether the program is known to have the object. In a destroy, it never is."""
     declared = Handovers.of(props).declared()
     return declared is not None and (props.kind, name) in declared
 
 
-def _is_cluster_missing(project: Project, props: DeletionProps) -> bool:
+def lacks_cluster(project: Project, props: DeletionProps) -> bool:
     """Return whether the project has no object of a server's cluster, as with a foreign token."""
     if props.kind != "server" or project.network(_network_id(props)):
         return False
@@ -203,7 +203,7 @@ def _is_cluster_missing(project: Project, props: DeletionProps) -> bool:
     )
 
 
-def _missing_cluster_refusal(props: DeletionProps) -> str:
+def missing_cluster_refusal(props: DeletionProps) -> str:
     return (
         f"server {props.name} was not deleted: Hetzner lists no resources of the cluster "
         f"{props.cluster_name}, so the token may belong to a different project. Check "
@@ -212,7 +212,7 @@ def _missing_cluster_refusal(props: DeletionProps) -> str:
     )
 
 
-def _is_in_use(project: Project, props: DeletionProps, resource: Any) -> bool:
+def is_in_use(project: Project, props: DeletionProps, resource: Any) -> bool:
     """Return whether a placement group still has servers, such as retained ones. If so, warn."""
     if props.kind == "server" or not resource.servers:
         return False
@@ -225,7 +225,7 @@ def _is_in_use(project: Project, props: DeletionProps, resource: Any) -> bool:
     return bool(names)
 
 
-def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
+def takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
     """
     Return an error message if the change from `olds` to `news` would reuse an existing server for a
     different node, else None.
@@ -249,7 +249,7 @@ def _takeover_refusal(olds: DeletionProps, news: DeletionProps) -> str | None:
     return None
 
 
-def _used_objects(server: DeletionProps) -> list[tuple[Kind, int]]:
+def used_objects(server: DeletionProps) -> list[tuple[Kind, int]]:
     """Return a server's firewalls and placement group, unless they are yet to be created."""
     ids: list[tuple[Kind, Any]] = []
     if is_known(server.uses_group):
@@ -264,7 +264,7 @@ def _note_group(server: DeletionProps) -> None:
         Handovers.of(server).record_id("placement group", name, id_)
 
 
-def _find(project: Project, props: DeletionProps) -> Any:
+def find_object(project: Project, props: DeletionProps) -> Any:
     """
     Return the server or placement group that `props` describes, or None if it is not found.
 
@@ -278,7 +278,7 @@ def _find(project: Project, props: DeletionProps) -> Any:
         if recorded and (resource := by_id(client, int(recorded))):
             return resource
     # Search by name and labels: if the creation failed or was interrupted, no ID was recorded.
-    candidates = _candidates(project, props)
+    candidates = candidates_for(project, props)
     if not (candidates or recorded) and props.kind == "placement group":
         return _renamed_group(project, props)
     own = [candidate for candidate in candidates if _is_own(candidate, props)]
@@ -311,12 +311,12 @@ def _renamed_group(project: Project, props: DeletionProps) -> Any:
         group
         for group in project.all(props.kind)
         if group.labels.items() >= props.labels.items()
-        and not (group.servers or str(group.id) in ids or _is_declared(props, group.name))
+        and not (group.servers or str(group.id) in ids or is_declared(props, group.name))
     ]
     return groups[0] if len(groups) == 1 and _uid(props) else None
 
 
-def _candidates(project: Project, props: DeletionProps) -> list[Any]:
+def candidates_for(project: Project, props: DeletionProps) -> list[Any]:
     """
     Return the servers or placement groups that could be the object that `props` describes.
 
@@ -361,7 +361,7 @@ def _uid(props: DeletionProps) -> str | None:
     return props.labels.get(naming.LABEL_UID)
 
 
-def _delete(props: DeletionProps, resource: Any) -> None:
+def delete_object(props: DeletionProps, resource: Any) -> None:
     with explained(f"{props.kind} {props.name} cannot be deleted"), unless_gone():
         if props.kind == "server":
             warn_of_losses(props, [resource], props.urn, is_final=True)

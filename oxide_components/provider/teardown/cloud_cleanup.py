@@ -241,9 +241,9 @@ class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):
     def delete(self, props: CloudCleanupProps) -> None:
         """Delete the autoscaled servers, then the load balancers, routes and volumes."""
         project = Project.of(props.run, props.cluster_name, REMOVAL_TIMEOUT)
-        _remove_autoscaled(project, props)
+        remove_autoscaled(project, props)
         try:
-            foreign = _remaining_servers(project, props)
+            foreign = remaining_servers(project, props)
             leftovers = Leftovers(project, props)
         except HetznerError as error:
             raise OxideError(
@@ -269,7 +269,7 @@ class CloudCleanup(Resource[CloudCleanupProps], life_cycle=CloudCleanupLifeCycle
     """
 
 
-def _remaining_servers(project: Project, props: ClusterNetwork) -> list[HetznerObject]:
+def remaining_servers(project: Project, props: ClusterNetwork) -> list[HetznerObject]:
     """Wait until the cluster's subnets are empty, and return the servers that do not leave."""
     stack = cache(lambda: read_stack_objects(props.urn))
 
@@ -286,7 +286,7 @@ def _remaining_servers(project: Project, props: ClusterNetwork) -> list[HetznerO
     return [] if comes_true(lambda: not servers(), GONE_TIMEOUT, 2) else servers()
 
 
-def _remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
+def remove_autoscaled(project: Project, props: ClusterNetwork) -> None:
     """
     Delete the servers that the cluster autoscaler created, and repeat until Hetzner lists no more.
 

@@ -267,7 +267,7 @@ def _stranded_servers(nodes: Sequence[BoundServer]) -> list[str]:
     ]
 
 
-def _is_cluster_missing(project: Project, props: DestroyGuardProps) -> bool:
+def is_whole_cluster_missing(project: Project, props: DestroyGuardProps) -> bool:
     """
     Return whether the Hetzner project contains none of the cluster's objects.
 
@@ -308,7 +308,7 @@ def destroy_refusal(
         if not will_refresh:
             reasons += missing_objects(project.client, state, [props.urn or ""])
         # Also before a refresh, which would remove the resources from the state.
-        is_cluster_missing = not props.is_gone and _is_cluster_missing(project, props)
+        is_cluster_missing = not props.is_gone and is_whole_cluster_missing(project, props)
     except OxideError as error:
         return (
             f"Nothing was deleted, because a request failed: {error}. Check the connection and "
@@ -371,7 +371,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
             if engine_command().operation != "update":
                 for line in reasons:
                     log_info(props.urn, f"a destroy would be refused: {line}")
-            return replace(props, is_gone=_is_cluster_missing(project, props) or None)
+            return replace(props, is_gone=is_whole_cluster_missing(project, props) or None)
         return props
 
     def delete(self, props: DestroyGuardProps) -> None:

@@ -368,7 +368,7 @@ def test_a_refresh_reports_what_a_destroy_would_delete_and_never_fails(
 
 
 def test_nothing_is_deleted_while_the_servers_cannot_be_listed(cloud, monkeypatch):
-    monkeypatch.setattr(cloud_cleanup, "_remaining_servers", Mock(side_effect=HetznerError("down")))
+    monkeypatch.setattr(cloud_cleanup, "remaining_servers", Mock(side_effect=HetznerError("down")))
 
     with pytest.raises(OxideError, match="cannot be listed: down; run the same command again"):
         destroy(delete_volumes=True)
