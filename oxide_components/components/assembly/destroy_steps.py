@@ -7,12 +7,14 @@ import pulumi
 from oxide_components.cluster.addons.addon_guard import ENCRYPTION
 from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
 from oxide_components.cluster.hetzner.ownership import stack_label
+from oxide_components.cluster.teardown.leftovers import CloudCleanupProps
+from oxide_components.cluster.teardown.obstacles import DestroyGuardProps
 from oxide_components.common.facts import naming
 from oxide_components.components.addons.objects import id_text
 from oxide_components.components.joined.updates import ends_of_pools
 from oxide_components.engine.properties import cast_input
-from oxide_components.provider.teardown.cloud_cleanup import CloudCleanup, CloudCleanupProps
-from oxide_components.provider.teardown.destroy_guard import DestroyGuard, DestroyGuardProps
+from oxide_components.provider.teardown.cloud_cleanup import CloudCleanup
+from oxide_components.provider.teardown.destroy_guard import DestroyGuard
 
 from .context import Assembly
 from .warnings import last_history

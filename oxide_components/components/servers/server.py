@@ -15,6 +15,7 @@ import pulumi_hcloud as hcloud
 from oxide_components.clients.hetzner.error_causes import is_missing_server
 from oxide_components.cluster.hetzner.attachment import ServerDrift
 from oxide_components.cluster.hetzner.custom_labels import Labels, with_custom
+from oxide_components.cluster.hetzner.deletion import DeletionProps
 from oxide_components.cluster.hetzner.ownership import with_stack_label, with_uid_label
 from oxide_components.cluster.hetzner.stock import ServerTypesProps
 from oxide_components.cluster.hetzner.user_data import user_data
@@ -34,7 +35,7 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded_for
 from oxide_components.own_command import spelled
-from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion, DeletionProps
+from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion
 from oxide_components.provider.hetzner.server_types import ServerTypes
 
 from .retention import retention

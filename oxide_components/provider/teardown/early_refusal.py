@@ -19,6 +19,11 @@ from oxide_components.cluster.state.deletion_scope import (
 )
 from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, StackState, read_stack_state
 from oxide_components.cluster.storage.kept_volumes import withdrawn_deletion_refusal
+from oxide_components.cluster.teardown.obstacles import (
+    DestroyGuardProps,
+    destroy_refusal,
+    with_state_advice,
+)
 from oxide_components.cluster.teardown.own_providers import API_GATE, own_provider_refusal
 from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
@@ -28,7 +33,7 @@ from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
-from .destroy_guard import DestroyGuard, DestroyGuardProps, destroy_refusal, with_state_advice
+from .destroy_guard import DestroyGuard
 
 _CHECKS: Final = {CLOUD_CLEANUP: withdrawn_deletion_refusal, API_GATE: own_provider_refusal}
 

@@ -16,8 +16,8 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.cluster.hetzner import conflicts
 from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.teardown.obstacles import DestroyGuardProps, obstacles
 from oxide_components.engine.run import Run
-from oxide_components.provider.teardown.destroy_guard import DestroyGuardProps, obstacles
 from tests.support.hetzner_steps import new_network, new_server, wait_for_actions
 
 pytest_plugins = ["tests.support.hetzner_fixtures"]

@@ -13,6 +13,7 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.cluster.teardown.obstacles import DestroyGuardProps
 from oxide_components.commands.__main__ import main
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.properties import load
@@ -22,10 +23,7 @@ from oxide_components.plugin import check_destroy
 from oxide_components.provider.addons import random_secrets
 from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle, PassphraseProps
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
-from oxide_components.provider.teardown.destroy_guard import (
-    DestroyGuardLifeCycle,
-    DestroyGuardProps,
-)
+from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 from tests.support.fakes.pulumi.engine_command import set_engine_command

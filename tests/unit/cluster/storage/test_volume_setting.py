@@ -8,14 +8,12 @@ from hcloud.locations import Location
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.teardown.obstacles import DestroyGuardProps
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.plugin import check_destroy
-from oxide_components.provider.teardown.destroy_guard import (
-    DestroyGuardLifeCycle,
-    DestroyGuardProps,
-)
+from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, wait_for_actions
 

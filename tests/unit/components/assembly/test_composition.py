@@ -13,8 +13,9 @@ import pytest
 from pulumi.runtime.stack import massage
 
 import oxide_components as oxide
+from oxide_components.cluster.hetzner.deletion import DeletionProps
 from oxide_components.engine.properties import load
-from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle, DeletionProps
+from oxide_components.provider.hetzner.deletion_resource import DeletionLifeCycle
 from oxide_components.settings.component_arguments import POOL_SETTINGS, all_arguments
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.settings import Settings

@@ -14,6 +14,7 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import PLACEMENT_GROUP, SERVER
+from oxide_components.cluster.hetzner import deletion
 from oxide_components.cluster.run_data import deletion_blocks
 from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
@@ -48,8 +49,8 @@ def cloud() -> Iterator[Client]:
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     logged: list[str] = []
-    monkeypatch.setattr(deletion_resource, "log_warning", lambda _urn, text: logged.append(text))
-    monkeypatch.setattr(node, "log_warning", lambda _urn, text: logged.append(text))
+    for module in (deletion, deletion_resource, node):
+        monkeypatch.setattr(module, "log_warning", lambda _urn, text: logged.append(text))
     return logged
 
 

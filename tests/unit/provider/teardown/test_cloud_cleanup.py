@@ -10,6 +10,7 @@ from hcloud.actions import Action, ActionFailedException
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.api import HetznerError
+from oxide_components.cluster.teardown import leftovers
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
@@ -141,7 +142,7 @@ def cloud(monkeypatch: pytest.MonkeyPatch) -> Cloud:
     cloud = Cloud()
     monkeypatch.setattr(hetzner_api, "client", lambda *_: cloud)
     monkeypatch.setattr(hetzner_api, "lookup_client", lambda *_: cloud)
-    monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 0.0)
+    monkeypatch.setattr(leftovers, "GONE_TIMEOUT", 0.0)
     return cloud
 
 
@@ -149,7 +150,7 @@ def cloud(monkeypatch: pytest.MonkeyPatch) -> Cloud:
 def messages(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     lines: list[str] = []
     for name in ("log_info", "log_warning", "log_progress"):
-        monkeypatch.setattr(cloud_cleanup, name, lambda _urn, text: lines.append(text))
+        monkeypatch.setattr(leftovers, name, lambda _urn, text: lines.append(text))
     return lines
 
 
@@ -232,7 +233,7 @@ def test_a_briefly_listed_deleted_server_does_not_fail_the_destroy(
     cloud: Cloud, messages: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud.server("demo-worker-3", "10.0.1.7", cluster="demo")
-    monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 60.0)
+    monkeypatch.setattr(leftovers, "GONE_TIMEOUT", 60.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: cloud.server_objects.clear())
 
     destroy()
@@ -300,7 +301,7 @@ def test_a_deleted_server_that_hetzner_keeps_listing_is_deleted_once(
         return [server] if len(listings) < 5 else []
 
     cloud.servers.get_all = listed
-    monkeypatch.setattr(cloud_cleanup, "GONE_TIMEOUT", 60.0)
+    monkeypatch.setattr(leftovers, "GONE_TIMEOUT", 60.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: None)
     destroy()
 
@@ -314,7 +315,7 @@ def test_ctrl_c_ends_the_removal_of_the_autoscalers_servers(
     labels = {"cluster": "demo", "hcloud/node-group": "demo-batch-1a2b"}
     for number in (1, 2):
         cloud.server(f"demo-batch-1a2b-{number}", "10.0.1.7", **labels)
-    monkeypatch.setattr(cloud_cleanup, "is_interrupted", lambda: bool(cloud.deleted))
+    monkeypatch.setattr(leftovers, "is_interrupted", lambda: bool(cloud.deleted))
 
     with pytest.raises(OxideError, match="interrupted before demo-batch-1a2b-2"):
         destroy()

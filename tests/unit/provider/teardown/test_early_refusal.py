@@ -13,13 +13,13 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.state.stack_objects import StackState
+from oxide_components.cluster.teardown.obstacles import with_state_advice
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 from oxide_components.plugin import check_destroy
-from oxide_components.provider.teardown.destroy_guard import with_state_advice
 from tests.support.fakes.pulumi.engine_command import set_engine_command
 from tests.support.hetzner_steps import client, new_network, new_server, wait_for_actions
 

@@ -13,10 +13,10 @@ from hcloud.networks import BoundNetwork, NetworkRoute
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.cluster.teardown import leftovers
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown import cloud_cleanup
 from oxide_components.provider.teardown.cloud_cleanup import CloudCleanupLifeCycle
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
@@ -77,7 +77,7 @@ def test_only_the_routes_to_nodes_are_deleted(
     is_warned: bool,
 ) -> None:
     warnings: list[str] = []
-    monkeypatch.setattr(cloud_cleanup, "log_warning", lambda _urn, text: warnings.append(text))
+    monkeypatch.setattr(leftovers, "log_warning", lambda _urn, text: warnings.append(text))
     for destination, gateway in ROUTES.items():
         wait_for_actions(network.add_route(NetworkRoute(destination, gateway)))
 
