@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 import socket
+from collections.abc import Generator
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -88,6 +89,23 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Sort the files and leave the tests of each in their order: they may build on each other."""
     items.sort(key=lambda item: _rank(item.path))
+    for item in items:
+        item.add_marker(pytest.mark.timeout(_time_limit(item.path)))
+
+
+@pytest.fixture(autouse=True)
+def _own_garbage() -> Generator[None]:
+    """Collect a test's garbage, so that its ResourceWarning fails that test and not a later one."""
+    yield
+    gc.collect(1)
+
+
+@cache
+def _time_limit(file: Path) -> int:
+    """Seconds for a test and its fixtures. It ends a test that hangs, and says nothing of speed."""
+    if SOAK or file.is_relative_to(ROOT / "tests" / "lab" / "soak"):
+        return 4 * 3600
+    return 600 if file.is_relative_to(ROOT / "tests" / "unit") else 2400
 
 
 @cache

@@ -10,6 +10,7 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -171,6 +172,8 @@ def test_an_unreachable_server_is_probed_and_reported_once(
     server: ReleaseServer, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(download, "PROBE_TIMEOUT", 0.5)
+    probe = Mock(wraps=fetch.connection_error)
+    monkeypatch.setattr(download, "connection_error", probe)
     tools = [
         Executable(package="", file=paths.BIN / "helm", release=releases.helm("v3.19.5")),
         Executable(package="", file=paths.BIN / "etcd", release=releases.etcd("v3.6.9")),
@@ -179,10 +182,9 @@ def test_an_unreachable_server_is_probed_and_reported_once(
         address = f"127.0.0.1:{silent.getsockname()[1]}"
         monkeypatch.setenv("LAB_MIRROR", f"http://{address}")
         downloads = Downloads(Progress())
-        begun = time.monotonic()
         for _ in range(10):
             assert downloads.install(tools) == tools
-        assert time.monotonic() - begun < 3
+        assert probe.call_count == 1
     assert Downloads(Progress()).install(tools) == tools
 
     assert capsys.readouterr().err.splitlines() == [

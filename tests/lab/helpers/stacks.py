@@ -28,11 +28,8 @@ HEALTHY = "No problems found."
 
 TRACEBACK = "Traceback (most recent call last)"
 
-DESTROYED_WITHIN = 180.0
-"""
-Time limit of a destroy, in seconds. It usually takes 10, or several times that on a busy machine.
-Waiting for one unreachable node takes longer than a whole destroy.
-"""
+WAIT_FOR_CLUSTER = re.compile(r"does not answer|unreachable|timed out|waiting for .*(API|etcd)")
+"""What Oxide and the Kubernetes provider print if they have asked a silent cluster."""
 
 SERVER = "hcloud:index/server:Server"
 NODE = "oxide:index:Node"
@@ -108,6 +105,11 @@ class Stack:
             ["pulumi", "--non-interactive", "--color=never", *arguments], timeout
         )
 
+    @property
+    def _run_timeout(self) -> float:
+        # A run that restarts three real control planes may take a quarter of an hour.
+        return 1800 if self.lab.has_real_nodes else 900
+
     def _run_logged(self, command: Sequence[str], timeout: float | None = None) -> Run:
         process = subprocess.run(
             command,
@@ -117,8 +119,7 @@ class Stack:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            # A run that restarts three real control planes may take a quarter of an hour.
-            timeout=timeout or (1800 if self.lab.has_real_nodes else 900),
+            timeout=timeout or self._run_timeout,
             check=False,
         )
         self.log += process.stdout
@@ -292,8 +293,10 @@ class Stack:
             ["bin/oxide", *arguments],
             cwd=self.project,
             env=self.env,
+            stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
+            timeout=self._run_timeout,
             check=False,
         )
 

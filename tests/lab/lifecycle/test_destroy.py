@@ -21,7 +21,7 @@ from tests.lab.helpers.manual_deletions import (
     refresh_as_advised,
     run_advised,
 )
-from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
+from tests.lab.helpers.stacks import TRACEBACK, WAIT_FOR_CLUSTER, Stack
 from tests.support.hetzner_steps import wait_for_actions
 
 
@@ -131,12 +131,9 @@ def test_a_destroy_finishes_after_each_kind_of_object_was_deleted_by_hand(
 
 def _assert_destroyed(stack: Stack) -> None:
     assert stack.cloud_objects() != {}
-    started = time.monotonic()
     run = stack.ok("destroy", "--yes")
-    seconds = time.monotonic() - started
 
     assert stack.cloud_objects() == {}
     assert stack.resources() == []
     assert TRACEBACK not in run.text
-    assert seconds < DESTROYED_WITHIN
-    print(f"destroy of {stack.name}: {seconds:.1f} s")
+    assert not WAIT_FOR_CLUSTER.search(run.text), run.text

@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -11,13 +10,12 @@ from typing import Any
 import pytest
 
 from lab import procfs
-from lab.tools.catalog import parse_version
 from tests.lab.helpers.applications import (
     RESOURCE_REFERENCE,
     application_urns,
     declare_applications,
 )
-from tests.lab.helpers.stacks import DESTROYED_WITHIN, TRACEBACK, Stack
+from tests.lab.helpers.stacks import TRACEBACK, WAIT_FOR_CLUSTER, Stack
 
 
 @pytest.fixture(scope="module")
@@ -200,15 +198,12 @@ def test_protected_resources_reject_a_destroy_before_anything_is_touched(stack: 
 
 
 def test_a_refused_destroy_has_kept_the_applications(stack: Stack) -> None:
-    if parse_version(stack.ok("version").text) < (3, 280, 0):
-        pytest.skip("an older Pulumi may not wait for the refusal of a provider's Configure")
-
     assert len(application_urns(stack)) == 6
     stack.set("deletionProtection", "false")
     stack.up()
 
 
-def test_a_cluster_whose_api_server_hangs_is_destroyed_in_time(stack: Stack) -> None:
+def test_a_cluster_whose_api_server_hangs_is_destroyed_without_a_wait(stack: Stack) -> None:
     stack.ok("state", "protect", "--all", "--yes")
     server = stack.cloud.servers.get_by_name("faulty-cp-1")
     assert server is not None
@@ -224,8 +219,7 @@ def test_a_cluster_whose_api_server_hangs_is_destroyed_in_time(stack: Stack) -> 
         stack.kubectl("get", "--raw", "/readyz", "--request-timeout=3s")
     # Unprotect directly: another `pulumi up` would also do it, but may be rejected by now.
     stack.ok("state", "unprotect", "--all", "--yes")
-    started = time.monotonic()
-    stack.destroy()
+    run = stack.destroy()
 
-    assert time.monotonic() - started < DESTROYED_WITHIN
+    assert not WAIT_FOR_CLUSTER.search(run.text), run.text
     assert stack.cloud_objects() == {}

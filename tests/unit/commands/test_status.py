@@ -2,15 +2,16 @@
 
 import json
 import re
-import time
 from datetime import date
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 import yaml
 from hcloud.firewalls import FirewallRule
 
 from oxide_components.clients.hetzner.api import FIREWALL, LOAD_BALANCER
+from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.stock import ServerTypesProps
 from oxide_components.commands.survey.workloads import backups_of
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
@@ -320,11 +321,11 @@ def test_status_behind_a_closed_firewall_reports_unknown_without_hanging(
     demo.outputs["kubeconfig"] = kubeconfig(300, *balancer, *demo.hosts)
     demo.close_firewall("hangs")
     demo.own_address = "198.51.100.9"
-    start = time.monotonic()
-    code, text = demo.run("status", "--json", "--timeout=1")
+    with patch.object(Talosctl, "run", autospec=True, side_effect=Talosctl.run) as run:
+        code, text = demo.run("status", "--json", "--timeout=1")
     status = json.loads(text)
 
-    assert time.monotonic() - start < 8
+    assert max(call.kwargs["timeout"] for call in run.call_args_list) <= 1
     assert (code, status["health"]) == (1, "unknown")
     assert {(node["drift"], node["is_etcd_healthy"]) for node in status["nodes"]} == {(None, None)}
     (finding,) = (finding for finding in status["findings"] if finding["subject"] != "Hetzner")

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from hcloud import APIException, Client
-from requests import RequestException
+from requests import Session
 
 from oxide_components.clients.hetzner import api, client
 from oxide_components.clients.hetzner.client import hetzner_client
@@ -24,11 +25,9 @@ class FakeHetzner:
     def __init__(self, *answers: tuple[int, Any]) -> None:
         self.answers = list(answers)
         self.requests = 0
-        self.seconds = 0.0
 
     def answer(self) -> tuple[int, bytes]:
         self.requests += 1
-        time.sleep(self.seconds)
         status, body = self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
         return status, body if isinstance(body, bytes) else json.dumps(body).encode()
 
@@ -120,15 +119,17 @@ def test_retries_stop_at_the_timeout(monkeypatch) -> None:
     assert hetzner.requests == 4
 
 
-def test_an_overall_timeout_covers_all_requests() -> None:
+@pytest.mark.parametrize(("in_all", "timeouts"), [(True, [25, 15]), (False, [25, 25])])
+def test_an_overall_timeout_covers_all_requests(monkeypatch, in_all, timeouts) -> None:
     hetzner = FakeHetzner((200, LOCATIONS))
-    hetzner.seconds = 0.3
-    begin = time.monotonic()
-    with client_for(hetzner, timeout=0.5, in_all=True) as cloud:
+    monkeypatch.setattr(time, "monotonic", lambda: 10 * hetzner.requests)
+    with (
+        patch.object(Session, "request", autospec=True, side_effect=Session.request) as request,
+        client_for(hetzner, timeout=25, in_all=in_all) as cloud,
+    ):
         cloud.locations.get_all()
-        with pytest.raises(RequestException):
-            cloud.locations.get_all()
-    assert time.monotonic() - begin < 1.5
+        cloud.locations.get_all()
+    assert [call.kwargs["timeout"] for call in request.call_args_list] == timeouts
 
 
 def test_no_request_is_retried_after_an_interruption() -> None:

@@ -2,7 +2,6 @@
 
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from unittest.mock import MagicMock
@@ -47,18 +46,19 @@ def _on_path(tmp_path: Path) -> None:
 def test_ctrl_c_ends_a_call_that_takes_minutes(
     fake_talosctl: Callable[..., Talosctl],
     monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
     on_progress: Callable[[str], None] | None,
 ) -> None:
     monkeypatch.setattr(talosctl, "INTERRUPT_GRACE", 0.2)
     threading.Timer(0.5, progress.interrupt).start()
-    begin = time.monotonic()
+    finished = tmp_path / "finished"
 
     with pytest.raises(OxideError, match=r"^talosctl upgrade on 10\.0\.0\.11: interrupted$") as e:
-        fake_talosctl("time.sleep(60)").run(
+        fake_talosctl(f"time.sleep(60); open({str(finished)!r}, 'w')").run(
             "upgrade", node="10.0.0.11", endpoint="192.0.2.1", timeout=1800, progress=on_progress
         )
 
-    assert time.monotonic() - begin < 10
+    assert not finished.exists()
     # It must not be mistaken for an unreachable node, or the caller would try the next one.
     assert not isinstance(e.value, TalosError)
 
@@ -120,14 +120,17 @@ def test_a_stopped_etcd_fails_fast_with_its_service_state(
     monkeypatch.setattr(etcd, "_USUAL_TIME", 0.3)
     service = "NODE     10.0.0.11\nID       etcd\nSTATE    Finished\nHEALTH   ?\nEVENTS   [Finished]: Service finished successfully (5s ago)\n"
     client = fake_talosctl(f'time.sleep(60) if "members" in words else print({service!r})')
-    begin = time.monotonic()
+    run = MagicMock(wraps=client.run)
+    monkeypatch.setattr(client, "run", run)
 
     with pytest.raises(
         TalosError, match=r"etcd is not running on demo-cp-1 \(Finished: Service fin"
     ):
         etcd.members(client, NODE)
 
-    assert time.monotonic() - begin < 5
+    assert [call.kwargs["timeout"] for call in run.call_args_list if "members" in call.args] == [
+        0.3
+    ]
 
 
 def test_a_slow_but_running_etcd_is_waited_for(
