@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
+from typing import Any
 
 from oxide_components.cluster.hetzner.attachment import ServerDrift
 from oxide_components.cluster.run_data.handovers import Handovers
@@ -54,17 +55,9 @@ class NodeProps(NodeInputs):
     @property
     def wanted(self) -> WantedNode:
         """The machine config is empty if the run excludes `NodeConfig`, as `--target` can."""
-        own = WantedNode(
-            name=self.node_name,
-            role=self.role,
-            pool=self.pool,
-            server_type=self.server_type,
-            fallback_types=self.fallback_types,
-            talos_version=self.talos_version,
-            schematic_id=self.schematic_id,
-            schematic_source=self.schematic_source,
-            is_held=bool(self.held) and is_known(self.held),
-        )
+        held = self.held if is_known(self.held) else ""
+        # The property of the same name is the applied config, and not the desired one.
+        own = wanted_node({**vars(self), "machine_configuration": "", "held": held})
         if not (is_known(self.cluster_name) and is_known(self.node_name)):
             return own
         if (declared := Handovers.of(self).wanted(self.node_name)) is None:
@@ -128,18 +121,23 @@ class NodeConfigProps(Properties):
 
     @property
     def wanted(self) -> WantedNode:
-        config = self.machine_configuration
-        return WantedNode(
-            name=self.node_name,
-            role=self.role,
-            pool=self.pool,
-            server_type=self.server_type,
-            fallback_types=self.fallback_types,
-            image_id=self.image_id,
-            config=unpack(config) if is_known(config) else config,
-            talos_version=self.talos_version,
-            schematic_id=self.schematic_id,
-            pins_schematic=self.pins_schematic,
-            schematic_source=self.schematic_source,
-            is_held=bool(self.held),
-        )
+        return wanted_node(vars(self))
+
+
+def wanted_node(properties: Mapping[str, Any]) -> WantedNode:
+    """Read the desired state from the inputs of `NodeConfig` or `Node`, also recorded ones."""
+    config = properties.get("machine_configuration") or ""
+    return WantedNode(
+        name=properties["node_name"],
+        role=properties["role"],
+        pool=properties["pool"],
+        server_type=properties["server_type"],
+        fallback_types=properties.get("fallback_types") or (),
+        image_id=properties.get("image_id") or "",
+        config=unpack(config) if is_known(config) else config,
+        talos_version=properties["talos_version"],
+        schematic_id=properties.get("schematic_id") or "",
+        pins_schematic=bool(properties.get("pins_schematic")),
+        schematic_source=properties.get("schematic_source") or (),
+        is_held=bool(properties.get("held")),
+    )
