@@ -11,7 +11,7 @@ from lab import paths, provider_plugins
 from lab.errors import LabError
 from lab.tools import releases, stamps
 from lab.tools.releases import Release
-from oxide_components.common.facts.tools import OLDEST_PULUMI_VERSION, PULUMI_VERSION
+from oxide_components.common.facts.tools import PULUMI_VERSION
 
 Version = tuple[int, int, int]
 
@@ -277,7 +277,7 @@ def _plugin(directory: str, name: str, required: provider_plugins.Plugin | None)
 
 
 def _pulumi(version: str) -> Executable:
-    oldest = parse_version(OLDEST_PULUMI_VERSION) or (0, 0, 0)
+    oldest = parse_version(version) or (0, 0, 0)
     return Executable(
         package="github.com/pulumi/pulumi/pkg/v3/cmd/pulumi",
         file=paths.BIN / "pulumi",

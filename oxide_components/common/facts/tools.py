@@ -5,10 +5,7 @@ from typing import Final
 from .versions import Minor
 
 PULUMI_VERSION: Final = "3.281.0"
-"""The Pulumi CLI of the lab, of a new project's workflows, and of the manual."""
-
-OLDEST_PULUMI_VERSION: Final = "3.246.0"
-"""Still tested, although a destroy that Oxide refuses can delete the program's other resources."""
+"""The Pulumi CLI of the lab and of a new project's workflows, and the oldest supported one."""
 
 OLDEST_PYTHON: Final = Minor(3, 15)
 """The lower bound of Oxide's `requires-python`, and the Python of a new project's workflows."""
