@@ -7,9 +7,9 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.common.formats.secret_patches import talos_reason
 from oxide_components.common.private_names import replace_output
 from oxide_components.errors import OxideError
+from oxide_components.settings.patches.secret_patches import talos_reason
 
 from .wording import worded_for
 

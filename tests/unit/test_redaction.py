@@ -19,12 +19,11 @@ from oxide_components.commands.new.validation import examine
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.usage import Parser
 from oxide_components.commands.verify import command as verify_command
-from oxide_components.common.formats.secret_patches import SecretPatch
-from oxide_components.common.formats.translation import pieces_of
 from oxide_components.errors import ConfigError, OxideError, Problem
-from oxide_components.settings.checks.combined_patches import Document
-from oxide_components.settings.checks.node_profiles import Patch
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.patches.combined_patches import Document, Patch
+from oxide_components.settings.patches.secret_patches import SecretPatch
+from oxide_components.settings.patches.translation import pieces_of
 from tests.support import ROOT
 from tests.support.stack_values import raw
 

@@ -13,10 +13,10 @@ from oxide_components.commands.new.command import Request
 from oxide_components.commands.new.draft import Draft
 from oxide_components.commands.state.stack_secrets import StackSecrets
 from oxide_components.common.facts.nodes import WantedNode
-from oxide_components.common.formats.translation import Piece
 from oxide_components.components.machine_config.dry_run import DesiredConfig, Received
 from oxide_components.engine.run import Run
 from oxide_components.errors import Problem
+from oxide_components.settings.patches.translation import Piece
 from tests.support.fakes.pulumi.dict_life_cycle import with_placeholders
 
 

@@ -22,8 +22,8 @@ from oxide_components.engine.properties import is_fully_known
 from oxide_components.errors import Problem, listed
 from oxide_components.redaction import SECRET_TEXT
 from oxide_components.settings.chart_lists import is_encrypted, mappings_in
-from oxide_components.settings.checks.combined_patches import documents_of
-from oxide_components.settings.checks.patch_protections import (
+from oxide_components.settings.patches.combined_patches import documents_of
+from oxide_components.settings.patches.patch_protections import (
     ENCRYPTS,
     IsOn,
     isolates_workloads,

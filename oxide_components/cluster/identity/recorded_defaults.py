@@ -3,8 +3,8 @@
 from typing import Final
 
 from oxide_components.cluster.machine_config.config_validation import unpacked_profiles
-from oxide_components.settings.checks.combined_patches import by_object, documents_of
-from oxide_components.settings.checks.patch_protections import isolates_workloads
+from oxide_components.settings.patches.combined_patches import by_object, documents_of
+from oxide_components.settings.patches.patch_protections import isolates_workloads
 from oxide_components.settings.safe_defaults import (
     ENCRYPTED_CLASS,
     ENCRYPTED_DISKS,

@@ -7,9 +7,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.redaction import SECRET_TEXT, without_credentials
-from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
+from oxide_components.settings.patches.machine_config_patches import SECRET_PATHS
+from oxide_components.settings.patches.translation import translated_patches
 
 from .config_diff import documents_by_name, load_documents
 

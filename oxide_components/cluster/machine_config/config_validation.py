@@ -34,10 +34,6 @@ from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_for
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, contract_of
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.newer_documents import split_patches
-from oxide_components.common.formats.patch_parts import parts_of
-from oxide_components.common.formats.secret_patches import fixed_reason, lines_of
-from oxide_components.common.formats.translation import pieces_of, translated_patches
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.compression import pack, unpack
@@ -45,14 +41,18 @@ from oxide_components.engine.history import HistoryProps
 from oxide_components.engine.properties import Secret, is_known, load, record
 from oxide_components.errors import WARNING, Level, Problem, listed
 from oxide_components.redaction import SECRET_TEXT, on_one_line, without_values
-from oxide_components.settings.checks.combined_patches import documents_of
-from oxide_components.settings.checks.disk_encryption import (
+from oxide_components.settings.checks.node_profiles import NodeProfile
+from oxide_components.settings.checks.profile_checks import profile_problems
+from oxide_components.settings.patches.combined_patches import Patch, documents_of
+from oxide_components.settings.patches.disk_encryption import (
     protection_documents,
     volumes_without_keys,
 )
-from oxide_components.settings.checks.machine_config_patches import documents
-from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
-from oxide_components.settings.checks.profile_checks import profile_problems
+from oxide_components.settings.patches.machine_config_patches import documents
+from oxide_components.settings.patches.newer_documents import split_patches
+from oxide_components.settings.patches.patch_parts import parts_of
+from oxide_components.settings.patches.secret_patches import fixed_reason, lines_of
+from oxide_components.settings.patches.translation import pieces_of, translated_patches
 from oxide_components.settings.policy import (
     Verdict,
     assumed_history,

@@ -13,7 +13,7 @@ from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.rotation import ANNOTATION, Stage
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
-from oxide_components.settings.checks.machine_config_patches import SECRET_PATHS
+from oxide_components.settings.patches.machine_config_patches import SECRET_PATHS
 
 from .config_diff import documents_by_name
 

@@ -14,9 +14,9 @@ from typing import Any, Final, cast
 
 from oxide_components.common.facts.document_kinds import ADDED_VOLUME_KINDS, SYSTEM_VOLUMES
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.newer_documents import newer_parts
 from oxide_components.common.formats.paths import value_at
-from oxide_components.settings.checks.combined_patches import DIRECTORY_VOLUMES, HETZNER_VOLUME
+from oxide_components.settings.patches.combined_patches import DIRECTORY_VOLUMES, HETZNER_VOLUME
+from oxide_components.settings.patches.newer_documents import newer_parts
 
 from .config_diff import documents_by_name, load_documents, with_versions_of
 

@@ -15,11 +15,11 @@ from oxide_components.cluster.machine_config.volume_changes import (
     with_encryption_of,
 )
 from oxide_components.cluster.run_data.caches import Outages
-from oxide_components.common.formats.newer_documents import unreadable_parts
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import ONLY_NEW, OxideError, Problem
-from oxide_components.settings.checks.machine_config_patches import ineffective
 from oxide_components.settings.checks.profile_checks import finished_config_problems
+from oxide_components.settings.patches.machine_config_patches import ineffective
+from oxide_components.settings.patches.newer_documents import unreadable_parts
 from oxide_components.settings.policy import fingerprints, judge
 
 from .inputs import NodeInputs

@@ -7,7 +7,7 @@ from oxide_components.clients.kubernetes.scheduling import Pod, Taint
 from oxide_components.cluster.machine_config.config_diff import changed_keys
 from oxide_components.cluster.machine_config.volume_changes import for_running_node
 from oxide_components.common.facts.nodes import WantedNode
-from oxide_components.common.formats.newer_documents import unreadable_parts
+from oxide_components.settings.patches.newer_documents import unreadable_parts
 
 from . import taints
 from .config_keys import keys_for_reboot

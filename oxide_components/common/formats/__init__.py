@@ -1,4 +1,4 @@
 """
-Parsers and helpers for text formats that users and other tools write: YAML, machine config patches,
+Parsers and helpers for text formats that users and other tools write: YAML, the text of patches,
 cron schedules, JSONPath and key files.
 """

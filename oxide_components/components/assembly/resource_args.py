@@ -16,7 +16,6 @@ from oxide_components.cluster.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import CURRENT
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.components.machine_config.cluster_args import ClusterArgs
 from oxide_components.components.machine_config.documents import (
     NodeFacts,
@@ -30,10 +29,12 @@ from oxide_components.engine.component import computed
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.errors import Problem
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
-from oxide_components.settings.checks.node_profiles import NodeProfile, Patch, node_profiles
+from oxide_components.settings.checks.node_profiles import NodeProfile, node_profiles
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.etcd_snapshots import bucket_of
 from oxide_components.settings.outputs import hetzner_labels, input_of
+from oxide_components.settings.patches.combined_patches import Patch
+from oxide_components.settings.patches.translation import translated_patches
 from oxide_components.settings.safe_defaults import (
     ENCRYPTED_DISKS,
     ISOLATED_WORKLOADS,

@@ -7,8 +7,8 @@ from typing import Any
 import pulumi
 
 from oxide_components.cluster.machine_config.throwaway_secrets import throwaway_secrets
-from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.engine.properties import dump
+from oxide_components.settings.patches.secret_patches import SecretPatch
 
 from . import dry_run
 from .documents import NodeFacts

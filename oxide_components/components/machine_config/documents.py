@@ -23,11 +23,12 @@ from oxide_components.common.facts.naming import (
 from oxide_components.common.facts.ports import KUBEPRISM_PORT, KUBERNETES_API_PORT
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.properties import cast_input
-from oxide_components.settings.checks.disk_encryption import (
+from oxide_components.settings.checks.node_profiles import NodeProfile
+from oxide_components.settings.patches.combined_patches import Patch
+from oxide_components.settings.patches.disk_encryption import (
     protection_documents,
     volumes_without_keys,
 )
-from oxide_components.settings.checks.node_profiles import NodeProfile, Patch
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings

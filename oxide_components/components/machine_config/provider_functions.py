@@ -14,9 +14,6 @@ import pulumi
 from pulumiverse_talos import client, machine
 
 from oxide_components.cluster.rotation.keyring import rotation_patches, without_rotation
-from oxide_components.common.formats.newer_documents import split_patches, with_documents
-from oxide_components.common.formats.secret_patches import talos_reason
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.engine.component import (
     apply_all,
     computed,
@@ -27,6 +24,9 @@ from oxide_components.engine.component import (
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.wording import worded_for
 from oxide_components.errors import OxideError
+from oxide_components.settings.patches.newer_documents import split_patches, with_documents
+from oxide_components.settings.patches.secret_patches import talos_reason
+from oxide_components.settings.patches.translation import translated_patches
 
 from .secret_patch_gate import check_of, secret_patch_error
 

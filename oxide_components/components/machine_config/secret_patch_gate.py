@@ -13,12 +13,12 @@ import pulumi
 from oxide_components.clients.talos.talosctl import current_client_problem
 from oxide_components.cluster.machine_config.config_validation import decoding_error
 from oxide_components.common.facts.versions import PROVIDER_CONTRACT
-from oxide_components.common.formats.newer_documents import split_patches
-from oxide_components.common.formats.secret_patches import PatchWithSecrets
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.program_data import program_data
+from oxide_components.settings.patches.newer_documents import split_patches
+from oxide_components.settings.patches.secret_patches import PatchWithSecrets
+from oxide_components.settings.patches.translation import translated_patches
 
 
 def generate_after(component: pulumi.Resource, check: pulumi.Resource) -> None:

@@ -17,10 +17,11 @@ from oxide_components.common.facts.versions import (
 )
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
 from oxide_components.redaction import show
 from oxide_components.settings.helm_switches import POD_ROUTES
+from oxide_components.settings.patches.machine_config_patches import documents
+from oxide_components.settings.patches.translation import translated_patches
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
@@ -29,7 +30,6 @@ from oxide_components.settings.schema.settings import Addons, Settings
 
 from .helm_lists import storage_class_list_problems, toleration_warnings
 from .helm_values import contradictions, user_weaknesses
-from .machine_config_patches import documents
 from .manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 
 _REPOSITORY: Final = re.compile(r"https?://[^\s/]\S*")

@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING
 
 from oxide_components.common.facts.firewall_rules import Rule
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
-from oxide_components.common.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.cilium_values import merge
+from oxide_components.settings.patches.combined_patches import Patch
+from oxide_components.settings.patches.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.schema.invalid_values import known
 
 from .cilium_conflicts import Agent
@@ -24,25 +25,6 @@ if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Role, Settings
 
 ANY_ADDRESS = "0.0.0.0/0"
-
-
-@dataclass(frozen=True, kw_only=True)
-class Patch:
-    """One strategic merge patch."""
-
-    setting: str = ""
-    """
-    The path of the patch's setting, such as `talos.patches.all[0]`. Empty for Oxide's patches.
-    """
-    text: str
-    is_secret: bool = False
-    has_lines: bool = False
-    """
-    Whether the patch is a secret that the user wrote as a string and not as a mapping. Messages
-    cannot show such a patch, but they can cite its line numbers.
-    """
-    has_secret_values: bool = False
-    """Whether the patch is a mapping with plain keys, in which some values may be secrets."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,9 +12,9 @@ from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_P
 from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
+from oxide_components.settings.patches.combined_patches import Document
 from oxide_components.settings.policy import only_warns
 
-from .combined_patches import Document
 from .node_profiles import ANY_ADDRESS, NodeProfile
 
 _NTS_SINCE: Final = Minor(1, 14)

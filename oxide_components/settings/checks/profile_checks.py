@@ -15,26 +15,33 @@ from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, p
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.settings.cilium_values import merge
-from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
-from oxide_components.settings.schema.invalid_values import InvalidSettingError, known
-
-from .cilium_conflicts import Agent
-from .combined_patches import documents_of, startup_problems
-from .copied_patches import cluster_dns_warnings, image_warnings, placeholder_warnings
-from .disk_encryption import protection_documents, volumes_without_keys
-from .duplicate_manifests import duplicate_problems
-from .helm_values import own_cilium_values
-from .node_profiles import NodeProfile, Patch, node_profiles
-from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
-from .patch_features import (
+from oxide_components.settings.patches.combined_patches import Patch, documents_of, startup_problems
+from oxide_components.settings.patches.copied_patches import (
+    cluster_dns_warnings,
+    image_warnings,
+    placeholder_warnings,
+)
+from oxide_components.settings.patches.disk_encryption import (
+    protection_documents,
+    volumes_without_keys,
+)
+from oxide_components.settings.patches.duplicate_manifests import duplicate_problems
+from oxide_components.settings.patches.patch_features import (
     DISCARDS,
     allows_discards,
     disk_warnings,
     feature_warnings,
     kubespan_warnings,
 )
-from .patch_protections import protection_warnings
-from .risky_patches import MATCHES_PVC, patch_warnings
+from oxide_components.settings.patches.patch_protections import protection_warnings
+from oxide_components.settings.patches.risky_patches import MATCHES_PVC, patch_warnings
+from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, known
+
+from .cilium_conflicts import Agent
+from .helm_values import own_cilium_values
+from .node_profiles import NodeProfile, node_profiles
+from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
 
 if TYPE_CHECKING:
     from oxide_components.settings.schema.settings import Settings

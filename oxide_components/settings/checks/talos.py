@@ -12,15 +12,14 @@ from oxide_components.common.facts.firewall_rules import is_private
 from oxide_components.common.facts.image_factory import ISCSI_TOOLS, schematic_id, schematic_of
 from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
-from oxide_components.common.formats.newer_documents import newer_parts
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import WARNING, Problem
 from oxide_components.redaction import show
+from oxide_components.settings.patches.disk_encryption import has_disk_keys
+from oxide_components.settings.patches.machine_config_patches import max_pods, user_patch_problems
+from oxide_components.settings.patches.newer_documents import newer_parts
+from oxide_components.settings.patches.translation import translated_patches
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, Placeholder, known
 from oxide_components.settings.schema.settings import Settings
-
-from .disk_encryption import has_disk_keys
-from .machine_config_patches import max_pods, user_patch_problems
 
 _CONTROL_PLANE: Final = 14 * 1024, 10 * 1024
 _WORKER: Final = 6 * 1024, 4 * 1024

@@ -17,6 +17,7 @@ from oxide_components.config_commands import inside
 from oxide_components.errors import Problem, listed, refuse
 from oxide_components.redaction import show
 from oxide_components.settings.parsing.reader import Reader
+from oxide_components.settings.patches.machine_config_patches import user_patch_problems
 from oxide_components.settings.schema.declaration import from_program, outputs_in
 from oxide_components.settings.schema.invalid_values import Resolved, check, known
 from oxide_components.settings.schema.settings import RolloutSettings, Settings, WorkerPoolConfig
@@ -24,7 +25,6 @@ lazy from oxide_components.settings.outputs import validated_later
 
 from .fallback_types import architecture_problem
 from .hetzner_labels import hetzner_label_problems
-from .machine_config_patches import user_patch_problems
 
 
 def read_pool(name: str, args: Mapping[str, Any]) -> WorkerPoolConfig:

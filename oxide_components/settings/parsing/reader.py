@@ -7,7 +7,6 @@ from typing import Any, Final, cast
 
 from oxide_components.common.formats.go_yaml import MAX_KEYS
 from oxide_components.common.formats.paths import as_text
-from oxide_components.common.formats.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.common.formats.split_keys import split_key
 from oxide_components.common.formats.user_files import with_variables
@@ -15,6 +14,7 @@ from oxide_components.config_commands import inside, set_command
 from oxide_components.errors import ATTENTION, MAPPING_WITH_KEYS, ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import SECRET_TEXT, show
 from oxide_components.settings.mode_selection import ModeSelection
+from oxide_components.settings.patches.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema import declaration as note
 from oxide_components.settings.schema.declaration import (

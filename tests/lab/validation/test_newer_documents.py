@@ -11,9 +11,9 @@ from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.machine_config import config_validation
 from oxide_components.cluster.machine_config.config_diff import changed_keys, documents_by_name
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.newer_documents import split_patches, with_documents
 from oxide_components.common.formats.paths import value_at
-from oxide_components.common.formats.translation import translated_patches
+from oxide_components.settings.patches.newer_documents import split_patches, with_documents
+from oxide_components.settings.patches.translation import translated_patches
 from tests.lab.helpers.validated_identity import Stack, stack
 from tests.support.patch_settings import OLDER_TALOS, document, patches
 from tests.support.translated_documents import CONTROL_PLANE, TRANSLATED, WEBHOOK

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from oxide_components.common.facts.naming import server_name
 from oxide_components.config_commands import inside
 from oxide_components.errors import ConfigError
-from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS, SECRET_PATHS
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.patches.machine_config_patches import OWNED_PATHS, SECRET_PATHS
 from oxide_components.settings.schema.declaration import settings_of
 from oxide_components.settings.schema.settings import (
     SETTINGS_BY_KEY,

@@ -21,10 +21,10 @@ from oxide_components.cluster.nodes.steps import needs_system
 from oxide_components.common.facts.image_factory import installer_image
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
 from oxide_components.common.facts.versions import etcd_of
-from oxide_components.common.formats.newer_documents import unreadable_parts
 from oxide_components.common.process.progress import stop_if_interrupted, wait_until
 from oxide_components.errors import OxideError
 from oxide_components.settings.checks.upgrade_steps import etcd_fix, talos_step_problem
+from oxide_components.settings.patches.newer_documents import unreadable_parts
 
 from . import machine_config
 from .managed_node import ManagedNode

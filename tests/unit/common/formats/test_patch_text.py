@@ -8,7 +8,7 @@ import pytest
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.patch_text import patch_text
-from oxide_components.settings.checks.machine_config_patches import (
+from oxide_components.settings.patches.machine_config_patches import (
     ineffective_patch,
     patch_problems,
 )

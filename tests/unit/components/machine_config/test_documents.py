@@ -15,7 +15,7 @@ from oxide_components.components.machine_config.documents import (
     to_patch,
     worker_documents,
 )
-from oxide_components.settings.checks.machine_config_patches import OWNED_PATHS
+from oxide_components.settings.patches.machine_config_patches import OWNED_PATHS
 from tests.support import GOLDEN, ROOT
 
 CLUSTER = ClusterFacts(

@@ -20,14 +20,32 @@ from oxide_components.common.facts.document_kinds import (
     NEWER_TALOS,
 )
 from oxide_components.common.facts.versions import Minor
-from oxide_components.common.formats.newer_documents import newer_part
 from oxide_components.common.formats.paths import list_at, value_at
-from oxide_components.common.formats.translation import Piece, translate
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import SECRET_TEXT, show
 
 from .machine_config_patches import documents
-from .node_profiles import Patch
+from .newer_documents import newer_part
+from .translation import Piece, translate
+
+
+@dataclass(frozen=True, kw_only=True)
+class Patch:
+    """One strategic merge patch."""
+
+    setting: str = ""
+    """
+    The path of the patch's setting, such as `talos.patches.all[0]`. Empty for Oxide's patches.
+    """
+    text: str
+    is_secret: bool = False
+    has_lines: bool = False
+    """
+    Whether the patch is a secret that the user wrote as a string and not as a mapping. Messages
+    cannot show such a patch, but they can cite its line numbers.
+    """
+    has_secret_values: bool = False
+    """Whether the patch is a mapping with plain keys, in which some values may be secrets."""
 
 
 @dataclass(frozen=True)

@@ -23,10 +23,10 @@ from oxide_components.common.facts.document_kinds import (
 )
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.paths import value_at
 
-from . import go_yaml
 from .newer_documents import document_texts, is_deletion, is_empty, merged
-from .paths import value_at
 from .standard_images import without_standard_images
 
 _Document = Mapping[str, Any]

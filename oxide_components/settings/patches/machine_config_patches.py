@@ -21,13 +21,9 @@ from oxide_components.common.facts.document_kinds import MAIN_SECTIONS
 from oxide_components.common.facts.naming import POOL_NODE_LABEL, api_hostname
 from oxide_components.common.facts.ports import KUBEPRISM_PORT
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.newer_documents import is_deletion
 from oxide_components.common.formats.patch_text import doubts, flaw
 from oxide_components.common.formats.paths import as_text, list_at, value_at
-from oxide_components.common.formats.secret_patches import SecretPatch
 from oxide_components.common.formats.split_keys import split_keys
-from oxide_components.common.formats.standard_images import STANDARD_IMAGES, is_standard_image
-from oxide_components.common.formats.translation import pieces_of
 from oxide_components.config_commands import set_command
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Position, Problem
 from oxide_components.redaction import SECRET_TEXT, show
@@ -35,6 +31,10 @@ from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 
 from .conflicting_kinds import INSTALLED, as_written, no_effect_problems, translation_problems
 from .credential_lifetime import lifetime_problems
+from .newer_documents import is_deletion
+from .secret_patches import SecretPatch
+from .standard_images import STANDARD_IMAGES, is_standard_image
+from .translation import pieces_of
 
 _DELETE: Final = {"$patch": "delete"}
 

@@ -4,7 +4,7 @@ import pytest
 
 from oxide_components.cluster.nodes.config_change import ineffective_settings
 from oxide_components.errors import ONLY_NEW
-from oxide_components.settings.checks.machine_config_patches import user_patch_problems
+from oxide_components.settings.patches.machine_config_patches import user_patch_problems
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster
 

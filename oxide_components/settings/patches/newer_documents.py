@@ -24,8 +24,7 @@ from oxide_components.common.facts.document_kinds import (
     REPLACED_FIELDS,
 )
 from oxide_components.common.facts.versions import parse_talos
-
-from . import go_yaml
+from oxide_components.common.formats import go_yaml
 
 _MARKER: Final = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
 _PATCH: Final = "$patch"

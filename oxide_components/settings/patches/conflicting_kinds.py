@@ -11,10 +11,11 @@ from oxide_components.common.facts.document_kinds import (
     OLD_FORM_KEYS,
 )
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
-from oxide_components.common.formats.newer_documents import is_deletion
-from oxide_components.common.formats.translation import Piece
 from oxide_components.errors import WARNING, Position, Problem
 from oxide_components.redaction import show
+
+from .newer_documents import is_deletion
+from .translation import Piece
 
 INSTALLED: Final = "only applies to an installation, and servers boot from an installed image"
 

@@ -4,10 +4,10 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
-from oxide_components.common.formats.newer_documents import is_deletion
 from oxide_components.common.formats.paths import value_at
 
 from .machine_config_patches import documents
+from .newer_documents import is_deletion
 
 
 def protection_documents(

@@ -5,12 +5,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final
 
-from oxide_components.common.formats.standard_images import STANDARD_IMAGES, is_standard_image
 from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document, last_value
 from .machine_config_patches import documents
+from .standard_images import STANDARD_IMAGES, is_standard_image
 
 _Keys = tuple[str, ...]
 

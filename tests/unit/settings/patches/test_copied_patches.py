@@ -3,9 +3,9 @@
 import pytest
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.newer_documents import split_patches
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.patches.newer_documents import split_patches
 from tests.support.patch_settings import document, patches
 from tests.support.stack_values import pool, raw
 

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
-from oxide_components.common.formats.secret_patches import talos_reason
 from oxide_components.errors import ConfigError
 from oxide_components.redaction import without_values
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.patches.secret_patches import talos_reason
 from tests.support.stack_values import pool, raw
 
 AUTH = "machine:\n  registries:\n    config:\n      ghcr.io:\n        auth: {}\n"

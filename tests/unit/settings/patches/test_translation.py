@@ -7,9 +7,9 @@ import pytest
 from oxide_components.cluster.machine_config.config_masks import Masks
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.translation import translated_patches
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.patches.translation import translated_patches
 from oxide_components.settings.policy import fingerprints
 from tests.support.patch_settings import OLDER_TALOS, document, exempt, patches
 from tests.support.stack_values import raw

@@ -5,9 +5,10 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from . import go_yaml
+from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.paths import value_at
+
 from .newer_documents import document_texts, is_empty
-from .paths import value_at
 
 STANDARD_IMAGES: Final = {
     "machine.kubelet.image": "ghcr.io/siderolabs/kubelet",

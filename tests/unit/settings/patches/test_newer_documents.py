@@ -5,14 +5,14 @@ from typing import Any
 import pytest
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.newer_documents import (
+from oxide_components.errors import ConfigError
+from oxide_components.settings.cluster_config import ClusterConfig
+from oxide_components.settings.parsing.stack_file import StackFile
+from oxide_components.settings.patches.newer_documents import (
     newer_parts,
     split_patches,
     with_documents,
 )
-from oxide_components.errors import ConfigError
-from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.parsing.stack_file import StackFile
 from tests.support.patch_settings import OLDER_TALOS, document, patches
 from tests.support.stack_values import raw
 

@@ -4,7 +4,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, Final
 
-from . import go_yaml
+from oxide_components.common.formats import go_yaml
+
 from .newer_documents import is_deletion
 
 _HEADER: Final = ("apiVersion", "kind", "name")
