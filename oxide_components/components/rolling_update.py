@@ -113,7 +113,7 @@ def declare_node_updates(
     return [KubernetesVersion(scope.name("kubernetes-version"), props, options)]
 
 
-_Link = tuple[NodeInfo, str | None]
+type _Link = tuple[NodeInfo, str | None]
 """A node, and the resource name of the node that is updated before it."""
 
 

@@ -13,7 +13,7 @@ from typing import Final, Literal
 
 from oxide_components.common.process.process_table import arguments_of, parent_of
 
-Operation = Literal["update", "refresh", "destroy", "unknown"]
+type Operation = Literal["update", "refresh", "destroy", "unknown"]
 
 _OPERATIONS: Final[dict[str, Operation]] = {
     **dict.fromkeys(("up", "update", "preview", "pre", "watch"), "update"),

@@ -93,8 +93,7 @@ def unknown_if_skipped(resource: pulumi.CustomResource, *outputs: str) -> None:
     Make the named outputs of a resource unknown if the engine skips its creation, as with
     `--target`.
 
-    Older versions of Pulumi mark only the ID of a skipped resource as unknown, and resolve its
-    other outputs to None.
+    Pulumi marks the ID of a skipped resource as unknown, but can resolve other outputs to None.
     """
     if pulumi.runtime.is_dry_run():
         return

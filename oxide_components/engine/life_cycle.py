@@ -114,5 +114,5 @@ class LifeCycle[P: Properties]:
         return props
 
 
-LifeCycles = Mapping[str, LifeCycle[Any]]
+type LifeCycles = Mapping[str, LifeCycle[Any]]
 """The handler of each resource type, by Pulumi type token."""

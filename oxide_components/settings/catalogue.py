@@ -3,11 +3,11 @@
 import os
 from collections.abc import Iterable, Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from hcloud import Client
 from hcloud.load_balancers import BoundLoadBalancer
@@ -29,9 +29,7 @@ from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_POOL, PLAN
 
 from .pool_layout import groups, server_names
 from .schema.invalid_values import known
-
-if TYPE_CHECKING:
-    from .schema.settings import Settings
+lazy from .schema.settings import Settings
 
 TIMEOUT = 10.0
 """The total timeout in seconds for all Hetzner API requests of one `Hetzner.look` call."""
@@ -44,9 +42,9 @@ class ExistingNetwork:
     range: IPv4Network
     subnets: Mapping[IPv4Network, str]
     """The network zone of each subnet, by CIDR."""
-    routes: Mapping[IPv4Network, IPv4Address] = field(default_factory=dict)
+    routes: Mapping[IPv4Network, IPv4Address] = frozendict()
     """The gateway of each route, by the route's destination CIDR."""
-    occupants: Mapping[IPv4Address, str] = field(default_factory=dict)
+    occupants: Mapping[IPv4Address, str] = frozendict()
     """
     The names of the servers and load balancers in the network that do not belong to this cluster,
     by IP address.
@@ -82,11 +80,11 @@ class Catalogue:
     The (server type, location) pairs that Hetzner lists as unavailable. Creating such a server may
     succeed nevertheless.
     """
-    cores: Mapping[str, int] = field(default_factory=dict)
+    cores: Mapping[str, int] = frozendict()
     """Cores of each server type."""
-    memory: Mapping[str, float] = field(default_factory=dict)
+    memory: Mapping[str, float] = frozendict()
     """Memory of each server type, in GB."""
-    prices: Mapping[tuple[str, str], float] = field(default_factory=dict)
+    prices: Mapping[tuple[str, str], float] = frozendict()
     """The monthly price without VAT, by server type and location."""
     has_orders: bool = False
     """Whether the settings require new servers or a change of server type."""
@@ -99,9 +97,9 @@ class Catalogue:
     """The names of all Hetzner load balancer types. Empty if `api.loadBalancer` is `none`."""
     servers: frozenset[str] = frozenset()
     """The names of the cluster's nodes whose servers already exist at Hetzner."""
-    types_in_use: Mapping[str, str] = field(default_factory=dict)
+    types_in_use: Mapping[str, str] = frozendict()
     """The current server type of each node, by node name."""
-    unused_addresses: Mapping[str, str] = field(default_factory=dict)
+    unused_addresses: Mapping[str, str] = frozendict()
     """
     Maps the name of a control plane to the location of its primary IP, if that IP still exists but
     the control plane has no server.

@@ -50,10 +50,10 @@ else:
     _Arguments = object
 
 
-TalosCheck = Callable[[Settings, Collection[str]], Iterable[Problem]]
+type TalosCheck = Callable[[Settings, Collection[str]], Iterable[Problem]]
 """Returns talosctl's errors for the settings, given the paths of the patches that are rejected."""
 
-Reword = Callable[[Problem], Problem | None]
+type Reword = Callable[[Problem], Problem | None]
 """Rewrites a problem to refer to a component's arguments, or returns None to drop it."""
 
 _PATCH: Final = re.compile(r"(?:talos\.patches\.\w+|workerPools\[\d+\]\.configPatches)\[\d+\]")

@@ -5,14 +5,12 @@ import os
 import re
 from contextlib import suppress
 from struct import Struct
-from typing import TYPE_CHECKING, BinaryIO, Final, TypedDict
+from typing import BinaryIO, Final, TypedDict
 from urllib.parse import unquote, urlsplit
 
 from oxide_components.common.formats.user_files import whole_path
 
-if TYPE_CHECKING:
-    from .schema.settings import SnapshotBucket
-
+lazy from .schema.settings import SnapshotBucket
 
 IN_STORAGE: Final = "s3://"
 """The prefix of a snapshot's S3 URL."""

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-Switches = Mapping[str, object]
+type Switches = Mapping[str, object]
 """Helm values by their dotted paths."""
 
 POD_ROUTES: Final = "HCLOUD_NETWORK_ROUTES_ENABLED"

@@ -4,7 +4,7 @@ import difflib
 from collections import Counter
 from collections.abc import Iterator, Mapping, Set
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from oxide_components.common.facts import hetzner_limits, naming
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
@@ -13,9 +13,7 @@ from oxide_components.redaction import show
 
 from .policy import need, only_warns
 from .schema.entries import WorkerPoolConfig
-
-if TYPE_CHECKING:
-    from .schema.settings import Settings
+lazy from .schema.settings import Settings
 
 
 class Group(NamedTuple):

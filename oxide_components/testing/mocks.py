@@ -17,7 +17,7 @@ from oxide_components.settings.safe_defaults import defaults_of_new_cluster
 
 from .values import CLIENT_CONFIGURATION, IMAGES, JOIN, KUBECONFIG, MACHINE_SECRETS, plain
 
-_Values = dict[str, Any]
+type _Values = dict[str, Any]
 
 
 class Mocks(pulumi.runtime.Mocks):
@@ -27,7 +27,7 @@ class Mocks(pulumi.runtime.Mocks):
     Each resource outputs its inputs, a numeric ID, and made-up IP addresses and credentials.
     """
 
-    _results: Mapping[str, Mapping[str, Any]] = {}
+    _results: Mapping[str, Mapping[str, Any]] = frozendict()
     """The default for subclasses that do not call `__init__`."""
 
     def __init__(self, results: Mapping[str, Mapping[str, Any]] | None = None) -> None:

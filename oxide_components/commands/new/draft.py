@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -32,7 +32,7 @@ class Draft:
     """The stack's name without an organization."""
     given: Mapping[str, str]
     """The user's flags and answers, by config path."""
-    existing: Mapping[str, Any] = field(default_factory=dict)
+    existing: Mapping[str, Any] = frozendict()
     """The config in a stack file that `--force` has found."""
 
     @property

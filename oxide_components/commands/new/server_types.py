@@ -17,7 +17,7 @@ from .validation import examine, validate
 _SHOWN: Final = 6
 """Maximum number of server types to show in a table."""
 
-Unavailable = Set[tuple[str, str]]
+type Unavailable = Set[tuple[str, str]]
 
 
 def with_offered_types(draft: Draft, catalogue: Catalogue, unavailable: Unavailable) -> Draft:

@@ -37,7 +37,7 @@ _BASE64: Final = re.compile(
 _LINE_BREAK_OR_PADDING: Final = re.compile(r"\s|\\+n|=")
 _GO_ESCAPES: Final = {ord(character): rf"\u{ord(character):04x}" for character in "<>&"}
 
-_Span = tuple[int, int]
+type _Span = tuple[int, int]
 
 
 class SecretMask:

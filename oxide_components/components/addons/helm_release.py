@@ -24,7 +24,7 @@ from .lost_changes import release_description
 RELEASE_TIMEOUT = 900
 """Seconds that a Helm operation may take."""
 
-ValuesCheck = Callable[[Mapping[str, Any]], Iterable[Problem]]
+type ValuesCheck = Callable[[Mapping[str, Any]], Iterable[Problem]]
 
 
 def helm_release(

@@ -36,7 +36,7 @@ from oxide_components.settings.outputs import after_outputs
 from .config_check import check_config_first
 from .updates import record_ends
 
-_DeclareServers = Callable[[PlannedPool, Roster], Sequence[NodeInfo]]
+type _DeclareServers = Callable[[PlannedPool, Roster], Sequence[NodeInfo]]
 
 ONLY_WITH_JOIN: Final = {
     "join": "remove either join or control_plane",

@@ -14,7 +14,7 @@ from . import dry_run
 from .documents import NodeFacts
 from .given_patches import GivenPatches, patch_entries, patch_texts
 
-Generate = Callable[[Any, NodeFacts, Sequence[GivenPatches]], pulumi.Output[str]]
+type Generate = Callable[[Any, NodeFacts, Sequence[GivenPatches]], pulumi.Output[str]]
 """Generates a machine config from `ClusterArgs`, `NodeFacts` and the node's config patches."""
 
 

@@ -7,7 +7,7 @@ because Talos rejects JSON patches for a config with several documents.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, NotRequired
+from typing import Any, NotRequired
 
 import pulumi
 
@@ -29,11 +29,9 @@ from oxide_components.settings.patches.disk_encryption import (
     protection_documents,
     volumes_without_keys,
 )
+lazy from oxide_components.settings.schema.settings import Settings
 
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
-
-Document = dict[str, Any]
+type Document = dict[str, Any]
 
 # The metric differs from 1024 on purpose. The private link's DHCP lease may add the same route with
 # that metric, which would block a second route with an equal one.

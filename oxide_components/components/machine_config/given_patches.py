@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pulumi
 
-GivenPatches = pulumi.Input[str] | pulumi.Output[Sequence[str]]
+type GivenPatches = pulumi.Input[str] | pulumi.Output[Sequence[str]]
 """One patch, or an Output with any number of them."""
 
 

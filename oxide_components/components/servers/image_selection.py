@@ -10,7 +10,7 @@ from oxide_components.common.facts.hetzner_limits import server_type_architectur
 from oxide_components.engine.component import computed, with_explanation, with_run_error
 from oxide_components.errors import OxideError
 
-Images = Mapping[str, pulumi.Input[str]]
+type Images = Mapping[str, pulumi.Input[str]]
 """The IDs of Talos snapshots at Hetzner, by CPU architecture (x86, arm)."""
 
 NO_IMAGE: Final = ""

@@ -22,7 +22,7 @@ from oxide_components.errors import listed
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.declaration import name_of
 
-Warn = Callable[[str], None]
+type Warn = Callable[[str], None]
 
 _RESTORED: Final = {
     "name": "the names of the cluster and the pool",

@@ -25,7 +25,7 @@ from oxide_components.settings.patches.translation import translated_patches
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, Chart
 from oxide_components.settings.schema.declaration import settings_of
-from oxide_components.settings.schema.invalid_values import check
+from oxide_components.settings.schema.invalid_values import until_invalid
 from oxide_components.settings.schema.settings import Addons, Settings
 
 from .helm_lists import storage_class_list_problems, toleration_warnings
@@ -54,7 +54,7 @@ def addon_problems(settings: Settings) -> Iterator[Problem]:
     yield from _old_csi_driver_problem(settings)
 
 
-@check
+@until_invalid()
 def _old_controller_warning(settings: Settings) -> Iterator[Problem]:
     chart = settings.addons.cloud_controller
     if chart and _runs_older_image(chart, OLDEST_HCLOUD_CCM, "image.tag"):
@@ -63,7 +63,7 @@ def _old_controller_warning(settings: Settings) -> Iterator[Problem]:
         yield Problem("addons.cloudController.version", chart.version, reason, fix, level=WARNING)
 
 
-@check
+@until_invalid()
 def _old_csi_driver_problem(settings: Settings) -> Iterator[Problem]:
     chart = settings.addons.csi
     if not chart or not _runs_older_image(chart, SAFE_HCLOUD_CSI, _CSI_TAG):
@@ -90,7 +90,7 @@ def _runs_older_image(chart: Chart, oldest: str, tag_path: str) -> bool:
     return version is not None and version.numbers < version_of(oldest).numbers
 
 
-@check
+@until_invalid()
 def _cilium_problems(settings: Settings) -> Iterator[Problem]:
     cilium = settings.cilium
     yield from _source_problems("cilium", cilium)
@@ -100,7 +100,7 @@ def _cilium_problems(settings: Settings) -> Iterator[Problem]:
         yield replace(problem, setting=f"cilium.values.{problem.setting}")
 
 
-@check
+@until_invalid()
 def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Problem]:
     for problem in split_keys(path, chart.values):
         yield replace(problem, level=ONLY_NEW)
@@ -112,7 +112,7 @@ def _value_problems(path: str, chart: Chart, settings: Settings) -> Iterator[Pro
         yield replace(problem, setting=f"{path}.{problem.setting}")
 
 
-@check
+@until_invalid()
 def _source_problems(path: str, chart: Chart) -> Iterator[Problem]:
     """
     Yield errors if the `chart` and `repository` settings of a Helm chart are invalid or conflict.

@@ -1,6 +1,6 @@
 """Runs all validation checks on a stack's settings. Each check is a generator of problems."""
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import partial
 
 from oxide_components.common.facts.image_factory import schematic_id, schematic_of
@@ -9,7 +9,7 @@ from oxide_components.settings import pool_layout
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.etcd_snapshots import snapshot_source
 from oxide_components.settings.safe_defaults import with_node_defaults
-from oxide_components.settings.schema.invalid_values import check, known
+from oxide_components.settings.schema.invalid_values import known, until_invalid
 from oxide_components.settings.schema.settings import BackupSettings, Settings, TalosSettings
 from oxide_components.settings.schema.wait_conditions import condition_problems
 
@@ -92,8 +92,7 @@ def problems(
     ]
     if catalogue and not catalogue.servers:
         checks.append(firewall.example_address_problems)
-    for function in checks:
-        yield from check(function)(settings)
+    yield from _problems_of(checks, settings)
     if catalogue:
         yield from catalogue_problems(settings, catalogue)
 
@@ -109,14 +108,21 @@ def default_warnings(settings: Settings, safe_defaults: Collection[str]) -> list
     )
 
     def warnings(checked: Settings) -> list[Problem]:
-        found = (problem for function in checks for problem in check(function)(checked))
-        return [problem for problem in found if problem.level == WARNING]
+        return [problem for problem in _problems_of(checks, checked) if problem.level == WARNING]
 
     further = warnings(with_node_defaults(settings, safe_defaults))
     # Most clusters have no warning, and so need no second pass.
     reported = warnings(settings) if further else []
-    classes = check(default_class_warnings)(settings, safe_defaults)
+    classes = _problems_of([partial(default_class_warnings, safe_defaults=safe_defaults)], settings)
     return [*(problem for problem in further if problem not in reported), *classes]
+
+
+def _problems_of(
+    checks: Iterable[Callable[[Settings], Iterable[Problem]]], settings: Settings
+) -> Iterator[Problem]:
+    for check in checks:
+        with until_invalid():
+            yield from check(settings)
 
 
 def _parity_problems(settings: Settings) -> Iterator[Problem]:

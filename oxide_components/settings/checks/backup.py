@@ -11,7 +11,7 @@ from oxide_components.common.formats.user_files import key_file_problem, secrets
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import SECRET_TEXT, show
 from oxide_components.settings.etcd_snapshots import ENCRYPTED, IN_STORAGE, LATEST, snapshot_problem
-from oxide_components.settings.schema.invalid_values import check
+from oxide_components.settings.schema.invalid_values import until_invalid
 from oxide_components.settings.schema.settings import BackupSettings, Settings, SnapshotBucket
 
 _RESTORE: Final = "backup.restoreFrom"
@@ -79,7 +79,7 @@ def bucket_problems(settings: Settings, *, is_secret: bool) -> Iterator[Problem]
         yield Problem(key, "", "is missing", fix)
 
 
-@check
+@until_invalid()
 def _endpoint_problems(bucket: SnapshotBucket) -> Iterator[Problem]:
     path = "backup.bucket.endpoint"
     text = bucket.endpoint

@@ -19,7 +19,7 @@ from oxide_components.settings.catalogue import Catalogue, ExistingNetwork
 from oxide_components.settings.needs import order_needs, type_need
 from oxide_components.settings.policy import need
 from oxide_components.settings.pool_layout import Group, groups
-from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, until_invalid
 from oxide_components.settings.schema.settings import Settings
 
 from .talos import image_version_problems
@@ -52,7 +52,7 @@ def _new_orders(settings: Settings, catalogue: Catalogue, of: Iterable[Group]) -
     return [entry for group in of for entry in order_needs(settings, group, catalogue.servers)]
 
 
-@check
+@until_invalid()
 def _offer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     """
     Yield the problems of server types that a location does not offer.
@@ -105,7 +105,7 @@ def _size(cores: int, memory: float) -> str:
     return f"{cores} core{'s' * (cores > 1)} and {memory:g} GB"
 
 
-@check
+@until_invalid()
 def _load_balancer_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     kind = settings.api.load_balancer_type
     if catalogue.load_balancer_types and kind not in catalogue.load_balancer_types:
@@ -116,7 +116,7 @@ def _load_balancer_problems(settings: Settings, catalogue: Catalogue) -> Iterato
         yield Problem("api.loadBalancerType", kind, reason, fix, level=level, blocks=blocks)
 
 
-@check
+@until_invalid()
 def _ipv6_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     bare = _public_servers(settings) & catalogue.without_ipv6
     if bare and settings.network.rdns and settings.network.ipv6:
@@ -290,7 +290,7 @@ def _likely(names: Iterable[str], wanted: str, location: str, catalogue: Catalog
     return [*alike, *(name for name in cheap if name not in alike)][: 2 * _NAMED]
 
 
-@check
+@until_invalid()
 def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     image = catalogue.image
     image_id = settings.talos.image_id
@@ -318,7 +318,7 @@ def _image_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Proble
     yield Problem("talos.image", str(image_id), reason, fix, level=ATTENTION, blocks=blocks)
 
 
-@check
+@until_invalid()
 def _network_problems(settings: Settings, catalogue: Catalogue) -> Iterator[Problem]:
     """Yield problems if the existing network of `network.id` does not fit the cluster."""
     network = catalogue.network

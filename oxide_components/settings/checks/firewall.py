@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Network, ip_network
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from oxide_components.common.facts import firewall_rules, hetzner_limits
 from oxide_components.common.facts.addressing import RFC1918
@@ -20,10 +20,8 @@ from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_P
 from oxide_components.errors import ATTENTION, WARNING, Problem
 from oxide_components.redaction import show
 from oxide_components.settings.policy import only_warns
-from oxide_components.settings.schema.invalid_values import InvalidSettingError, check
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
+from oxide_components.settings.schema.invalid_values import InvalidSettingError, until_invalid
+lazy from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
 
 _KEY: Final = "firewall.rules"
 _EXAMPLE: Final = "192.0.2.255/32"
@@ -147,7 +145,7 @@ def _range_problems(setting: str, cidrs: Sequence[object]) -> Iterator[Problem]:
         yield Problem(setting, f"{len(set(cidrs))} CIDRs", reason, "merge them into larger CIDRs")
 
 
-@check
+@until_invalid()
 def rule_problems(rules: Sequence[ExtraRule]) -> Iterator[Problem]:
     """Yield the errors of each of the user's firewall rules, checked on its own."""
     for index, extra in enumerate(rules):
@@ -171,7 +169,7 @@ def valid_rules(rules: Sequence[ExtraRule], role: Role) -> tuple[Rule, ...]:
     )
 
 
-@check
+@until_invalid()
 def _entry_problems(path: str, extra: ExtraRule) -> Iterator[Problem]:
     if len(extra.description) > (most := hetzner_limits.MAX_RULE_DESCRIPTION):
         reason = f"is longer than {most} characters"

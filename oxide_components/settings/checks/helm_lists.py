@@ -3,7 +3,7 @@
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from oxide_components.clients.kubernetes.scheduling import tolerates
 from oxide_components.common.formats.paths import find, value_at
@@ -27,9 +27,7 @@ from oxide_components.settings.schema.charts import (
     CloudController,
     CsiAddon,
 )
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
+lazy from oxide_components.settings.schema.settings import Settings
 
 _CAPABILITIES: Final = ("ciliumAgent", "cleanCiliumState")
 

@@ -9,7 +9,7 @@ does not have it yet.
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 from oxide_components.common.facts.naming import LABEL_CLUSTER
@@ -21,12 +21,10 @@ from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.helm_switches import MODES, switch_paths
 from oxide_components.settings.schema.charts import CiliumModes
 from oxide_components.settings.schema.invalid_values import known
+lazy from oxide_components.settings.schema.settings import Settings
 
 from .cilium_conflicts import agent_options, doubtful_values, encryption_gaps, startup_conflicts
 from .helm_lists import capability_warnings
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
 
 
 class _Harm(NamedTuple):

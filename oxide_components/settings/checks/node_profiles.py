@@ -8,7 +8,6 @@ one that the running cluster already has.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from oxide_components.common.facts.firewall_rules import Rule
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL
@@ -16,13 +15,11 @@ from oxide_components.settings.cilium_values import merge
 from oxide_components.settings.patches.combined_patches import Patch
 from oxide_components.settings.patches.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.schema.invalid_values import known
+lazy from oxide_components.settings.schema.settings import Role, Settings
 
 from .cilium_conflicts import Agent
 from .firewall import valid_rules
 from .helm_values import own_cilium_values
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Role, Settings
 
 ANY_ADDRESS = "0.0.0.0/0"
 

@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from oxide_components.errors import Problem, listed
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.pool_layout import server_names
-from oxide_components.settings.schema.invalid_values import check
+from oxide_components.settings.schema.invalid_values import until_invalid
 from oxide_components.settings.schema.settings import Settings
 
 
-@check
+@until_invalid()
 def omitted_pool_problems(
     stored: Settings, catalogue: Catalogue, merged: Settings
 ) -> Iterator[Problem]:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from oxide_components.common.facts.naming import (
     CONTROL_PLANE_POOL,
@@ -37,14 +37,12 @@ from oxide_components.settings.patches.patch_protections import protection_warni
 from oxide_components.settings.patches.risky_patches import MATCHES_PVC, patch_warnings
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, known
+lazy from oxide_components.settings.schema.settings import Settings
 
 from .cilium_conflicts import Agent
 from .helm_values import own_cilium_values
 from .node_profiles import NodeProfile, node_profiles
 from .node_traffic import hetzner_firewall_problems, ingress_firewall_problems
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
 
 _WITHOUT_DEFAULTS: Final = "cluster: {apiServer: {admissionControl: {$patch: delete}}}"
 """

@@ -21,7 +21,7 @@ An upgrade to etcd 3.7 requires all members to run 3.6.11 or newer (upgrade_3_7.
 etcd-io/website). Talos 1.13.0 has etcd 3.6.9, and Talos 1.13.1 has etcd 3.6.11.
 """
 
-_Versions = tuple[str, ...]
+type _Versions = tuple[str, ...]
 """The versions of Talos, Cilium and Kubernetes, in the order in which they are upgraded."""
 
 VERSION_SETTINGS: Final = ("talosVersion", "cilium.version", "kubernetesVersion")

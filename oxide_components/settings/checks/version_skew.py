@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.versions import (
@@ -14,9 +14,7 @@ from oxide_components.common.facts.versions import (
     with_successor,
 )
 from oxide_components.errors import Problem
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
+lazy from oxide_components.settings.schema.settings import Settings
 
 UNTESTED: Final = "rollout.untestedVersions"
 """
@@ -24,7 +22,7 @@ The key of the setting that allows Talos, Kubernetes and Cilium versions one min
 than those tested with this release of Oxide.
 """
 
-_Table = Mapping[Minor, tuple[Minor, ...]]
+type _Table = Mapping[Minor, tuple[Minor, ...]]
 """The allowed Kubernetes versions, by minor version of Talos or Cilium."""
 
 

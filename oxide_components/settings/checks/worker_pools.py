@@ -19,7 +19,7 @@ from oxide_components.redaction import show
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.patches.machine_config_patches import user_patch_problems
 from oxide_components.settings.schema.declaration import from_program, outputs_in
-from oxide_components.settings.schema.invalid_values import Resolved, check, known
+from oxide_components.settings.schema.invalid_values import Resolved, known, until_invalid
 from oxide_components.settings.schema.settings import RolloutSettings, Settings, WorkerPoolConfig
 lazy from oxide_components.settings.outputs import validated_later
 
@@ -87,7 +87,7 @@ def _joining_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
         yield Problem("autoscale", "a mapping", "is supported only in a cluster's workerPools", fix)
 
 
-@check
+@until_invalid()
 def _fallback_problems(pool: WorkerPoolConfig) -> Iterator[Problem]:
     types = [pool.server_type or Settings.worker_server_type]
     for index, fallback in enumerate(pool.fallback_server_types or ()):
@@ -111,14 +111,14 @@ def pool_problems(settings: Settings) -> Iterator[Problem]:
         yield from _version_problems(settings, path)
 
 
-@check
+@until_invalid()
 def _controller_problems(settings: Settings, path: str) -> Iterator[Problem]:
     if settings.addons.cloud_controller is None:
         reason = "needs the cloud controller, which deletes the Node objects of deleted servers"
         yield Problem(path, "a mapping", reason, "set addons.cloudController to true")
 
 
-@check
+@until_invalid()
 def _version_problems(settings: Settings, path: str) -> Iterator[Problem]:
     version = parse(settings.kubernetes_version)
     if version and version.series < AUTOSCALER_SINCE:
@@ -144,7 +144,7 @@ def _pool_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
     yield from _taint_problems(path, pool)
 
 
-@check
+@until_invalid()
 def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) -> Iterator[Problem]:
     name = pool.name
     if not name:
@@ -158,7 +158,7 @@ def _name_problems(path: str, pool: WorkerPoolConfig, taken: Collection[str]) ->
         yield Problem(path, name, "is already a pool of this cluster", fix)
 
 
-@check
+@until_invalid()
 def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
     scale = pool.autoscale
     count = pool.count
@@ -174,7 +174,7 @@ def _size_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
         yield Problem(f"{path}autoscale.min", str(scale.min), reason, "raise max or lower min")
 
 
-@check
+@until_invalid()
 def _without_problems(path: str, count_path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
     for index, number in enumerate(pool.without):
         if pool.autoscale:
@@ -185,7 +185,7 @@ def _without_problems(path: str, count_path: str, pool: WorkerPoolConfig) -> Ite
             yield Problem(f"{path}[{index}]", str(number), reason, "correct or remove it")
 
 
-@check
+@until_invalid()
 def _label_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
     for key in pool.annotations:
         if problem := syntax.qualified_name_problem(key):
@@ -201,7 +201,7 @@ def _label_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
             yield Problem(setting, show(value), "is set from the pool's name")
 
 
-@check
+@until_invalid()
 def _taint_problems(path: str, pool: WorkerPoolConfig) -> Iterator[Problem]:
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(pool.taints):

@@ -55,7 +55,7 @@ class Reader(Report):
     A value that cannot be parsed is reported, and replaced with the placeholder `INVALID`.
     """
 
-    had_outputs: Mapping[str, Resolved] = {}
+    had_outputs: Mapping[str, Resolved] = frozendict()
     """For the second pass: the settings that had Outputs, by path."""
     hidden: Collection[str] = ()
     """The paths at which an override differs from a value that the stack sets."""

@@ -28,7 +28,7 @@ setting is a secret.
 class Report:
     """A list of problems without duplicates, in the order in which they were found."""
 
-    written: Mapping[str, Any] = {}
+    written: Mapping[str, Any] = frozendict()
     """
     The stack's config values by top-level key, decoded from JSON or YAML but not yet validated.
     """

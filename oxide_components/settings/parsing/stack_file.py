@@ -38,7 +38,7 @@ class StackFile:
     """
     numbers: dict[str, str] = field(default_factory=dict)
     """The original text of each number in the file, such as `1.20`, by the path of its setting."""
-    outside: Mapping[str, Any] = field(default_factory=dict)
+    outside: Mapping[str, Any] = frozendict()
     """The file's top-level entries other than `config:`."""
     stacks: Collection[str] = ()
     """Names of the stacks that have a file in the same directory."""

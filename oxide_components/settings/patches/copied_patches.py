@@ -12,7 +12,7 @@ from .combined_patches import Document, last_value
 from .machine_config_patches import documents
 from .standard_images import STANDARD_IMAGES, is_standard_image
 
-_Keys = tuple[str, ...]
+type _Keys = tuple[str, ...]
 
 _PLACEHOLDER: Final = re.compile(
     r"(?<!\$)\$\{[A-Za-z_][^{}\n]{0,200}\}"

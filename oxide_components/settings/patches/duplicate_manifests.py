@@ -3,18 +3,16 @@
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from oxide_components.common.facts.naming import CERTIFICATE_APPROVER
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import Problem
 from oxide_components.settings.policy import unless_recorded
+lazy from oxide_components.settings.schema.settings import Settings
 
 from .combined_patches import Document, by_object
 from .machine_config_patches import documents
-
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
 
 
 @dataclass(frozen=True)

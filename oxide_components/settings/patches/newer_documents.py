@@ -29,7 +29,7 @@ from oxide_components.common.formats import go_yaml
 _MARKER: Final = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
 _PATCH: Final = "$patch"
 
-_Identity = tuple[str, str]
+type _Identity = tuple[str, str]
 
 _GENERATED: Final = (("HostnameConfig", ""),)
 """The documents that the provider generates besides the main document."""

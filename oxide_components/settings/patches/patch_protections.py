@@ -14,7 +14,7 @@ from oxide_components.settings.policy import only_warns
 
 from .combined_patches import Document, by_object, deletes, last_value
 
-IsOn = Callable[[Sequence[Document]], bool]
+type IsOn = Callable[[Sequence[Document]], bool]
 
 _SECCOMP: Final = "machine.kubelet.defaultRuntimeSeccompProfileEnabled"
 _AUDIT_POLICY: Final = "cluster.apiServer.auditPolicy"

@@ -29,7 +29,7 @@ from oxide_components.common.formats.paths import value_at
 from .newer_documents import document_texts, is_deletion, is_empty, merged
 from .standard_images import without_standard_images
 
-_Document = Mapping[str, Any]
+type _Document = Mapping[str, Any]
 
 _DELETE: Final = {"$patch": "delete"}
 _HOST_DNS: Final = "machine.features.hostDNS"

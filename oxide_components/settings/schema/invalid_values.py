@@ -6,11 +6,8 @@ parse error rejects the configuration, and all checks run again once the Outputs
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from functools import wraps
+from contextlib import contextmanager, suppress
 from typing import Any, Final, NamedTuple, Self
-
-from oxide_components.errors import Problem
 
 from .declaration import outputs_in
 
@@ -94,17 +91,8 @@ def known[T](value: Callable[[], T], otherwise: T = INVALID) -> T:
         return otherwise
 
 
-def check[**Asked](
-    found_by: Callable[Asked, Iterator[Problem]],
-) -> Callable[Asked, Iterator[Problem]]:
-    """
-    Decorate a validation check, so that it stops without an error when it reads a setting that
-    has a placeholder.
-    """
-
-    @wraps(found_by)
-    def until_invalid(*args: Asked.args, **options: Asked.kwargs) -> Iterator[Problem]:
-        with suppress(InvalidSettingError):
-            yield from found_by(*args, **options)
-
-    return until_invalid
+@contextmanager
+def until_invalid() -> Iterator[None]:
+    """Wrap or decorate a check, so that it ends without an error when it reads a placeholder."""
+    with suppress(InvalidSettingError):
+        yield
