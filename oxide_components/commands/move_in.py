@@ -14,6 +14,10 @@ from urllib.parse import urlsplit
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.services import Service
+from oxide_components.clients.kubernetes.volume_locations import locations_of
+from oxide_components.clients.kubernetes.volumes import PersistentVolume
+from oxide_components.clients.kubernetes.workloads import DaemonSet, Deployment
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask, write_private
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
@@ -73,7 +77,7 @@ def move_in(file: str, node: str | None) -> str:
         comparison = list(differences(api, nodes[0], go_yaml.load_all(machine), server))
         _keep_secrets(secrets)
         snapshot = _keep_snapshot(talosctl, endpoint, name)
-    ips = [address for node in nodes for address in node.addresses("ExternalIP", "InternalIP")]
+    ips = [*node.addresses("ExternalIP", "InternalIP") for node in nodes]
     settings = {
         key: value for difference in comparison for key, value in difference.settings.items()
     }
@@ -211,46 +215,35 @@ def differences(
         settings = {setting: next((cidr for cidr in ranges if ":" not in cidr), "")}
         kept = _KEPT if len(ranges) == 1 else "IPv4 only"
         yield Difference(subject, ", ".join(ranges), kept, settings)
-    running = {
-        workload["metadata"]["name"]
-        for kind in ("daemonsets", "deployments")
-        for workload in api.items(f"/apis/apps/v1/{kind}")
-    }
+    running = {workload.name for workload in (*api.all(DaemonSet), *api.all(Deployment))}
     cni = next(workload for workload in _NETWORKS if workload in {*running, ""})
     yield Difference("network", *_NETWORKS[cni])
     if "kube-proxy" in running:
         yield Difference("kube-proxy", "runs", "removed; Cilium replaces it")
-    services = api.items("/api/v1/services")
-    balancers = sum(service["spec"].get("type") == "LoadBalancer" for service in services)
+    balancers = sum(service.type == "LoadBalancer" for service in api.all(Service))
     if balancers or "hcloud-cloud-controller-manager" in running:
         settings = {"addons.cloudController": "true"}
         yield Difference("load balancers", f"{balancers} Services", _AT_HETZNER, settings)
     if "metrics-server" in running:
         yield Difference("metrics-server", "runs", _KEPT, {"addons.metricsServer": "true"})
-    yield from _volumes([volume["spec"] for volume in api.items("/api/v1/persistentvolumes")])
+    yield from _volumes(api.all(PersistentVolume))
     yield _address(server)
     yield Difference("nodes", "their names", "new names: check your nodeSelectors")
     talos = node.talos_version or ""
     version = parse_talos(node.talos_version or "")
     wanted = talos if version and version.series in TALOS_RELEASES else DEFAULT_TALOS_VERSION
     yield Difference("Talos", talos, wanted, {"talosVersion": wanted})
-    if extensions := {name for other in api.list_nodes() for name in other.extensions}:
+    if extensions := {*other.extensions for other in api.list_nodes()}:
         new = "none, unless you set talos.extensions"
         yield Difference("extensions", ", ".join(sorted(extensions)), new)
     kubernetes = node.kubelet_version.removeprefix("v")
     yield Difference("Kubernetes", kubernetes, kubernetes, {"kubernetesVersion": kubernetes})
 
 
-def _volumes(specs: Sequence[Mapping[str, Any]]) -> Iterator[Difference]:
-    kinds = Counter((spec.get("csi") or {}).get("driver", "other kinds") for spec in specs)
+def _volumes(volumes: Sequence[PersistentVolume]) -> Iterator[Difference]:
+    kinds = Counter(volume.driver or "other kinds" for volume in volumes)
     if count := kinds.pop(CSI_DRIVER, 0):
-        locations = {
-            location
-            for spec in specs
-            for expression in _first(spec.get("nodeAffinity"), "matchExpressions") or []
-            if expression["key"] == f"{CSI_DRIVER}/location"
-            for location in expression["values"]
-        }
+        locations = {*locations_of(volume) for volume in volumes}
         settings = {"addons.csi": "true"} | ({"location": min(locations)} if locations else {})
         old = " ".join([f"{count} at Hetzner", *sorted(locations)])
         yield Difference("volumes", old, f"{_AT_HETZNER} and location", settings)

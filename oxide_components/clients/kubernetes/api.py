@@ -10,7 +10,7 @@ from email.utils import parsedate_to_datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import urlencode
 
 from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
@@ -22,10 +22,12 @@ from oxide_components.common.process.failed_requests import failed_request
 from oxide_components.common.process.private_files import private_file
 from oxide_components.errors import OxideError, listed
 
+from .kinds import Lease
 from .kube_object import KubeObject
 from .kubeconfig import credentials
-from .objects import CORDONED, KubeNode, claims_of
+from .objects import CORDONED, KubeNode
 from .pods import Pod
+from .volumes import PersistentVolumeClaim, VolumeAttachment
 
 QUICK_API_TIMEOUT = 5.0
 """
@@ -36,9 +38,9 @@ delay a preview while the cluster is down.
 ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 STORAGE_CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 MERGE_PATCH = "application/merge-patch+json"
-_LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+_LEASE_NAMESPACE = "kube-node-lease"
 _JSON = "application/json"
-_Body = Mapping[str, Any] | None
+type _Body = Mapping[str, Any] | None
 
 _KEPT_CONNECTIONS = 16
 """Enough for the threads that share a client. A new connection costs two round trips."""
@@ -207,14 +209,7 @@ class KubernetesApi:
         self, kind: type[T], namespace: str = "", *, labels: str = "", fields: str = ""
     ) -> list[T]:
         """List the objects of a kind. `labels` and `fields` are selectors, such as `app=web`."""
-        selectors = {"labelSelector": labels, "fieldSelector": fields}
-        query = "&".join(
-            f"{name}={quote(selector, safe='/!,')}"
-            for name, selector in selectors.items()
-            if selector
-        )
-        path = f"{kind.collection(namespace)}?{query}".removesuffix("?")
-        return [*map(kind, self.items(path))]
+        return [*map(kind, self.items(selecting(kind.collection(namespace), labels, fields)))]
 
     def get[T: KubeObject](self, kind: type[T], name: str, namespace: str = "") -> T | None:
         """Return one object, or None if it does not exist."""
@@ -225,6 +220,12 @@ class KubernetesApi:
         """Apply a JSON merge patch. Return the new object, or None if it no longer exists."""
         raw = self.call("PATCH", target.path, patch, MERGE_PATCH)
         return None if raw is None else type(target)(raw)
+
+    def apply(self, manifest: KubeObject, *, is_trial: bool = False) -> None:
+        """Apply a manifest on the server side, taking over fields that others manage."""
+        dry_run = "&dryRun=All" if is_trial else ""
+        path = f"{manifest.path}?fieldManager=oxide&force=true{dry_run}"
+        self.call("PATCH", path, manifest.raw, "application/apply-patch+yaml")
 
     def node(self, name: str) -> KubeNode | None:
         return self.get(KubeNode, name)
@@ -238,32 +239,28 @@ class KubernetesApi:
 
     def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
         """Return the names of the PersistentVolumes that are bound to the pods' PVCs."""
-        volumes = set()
-        for namespace, name in {claim for pod in pods for claim in claims_of(pod)}:
-            path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}"
-            claim = self.call("GET", path) or {}
-            volumes.add(str(claim.get("spec", {}).get("volumeName") or ""))
-        return volumes - {""}
+        names = {
+            (pod.namespace, volume.claim_name) for pod in map(Pod, pods) for volume in pod.volumes
+        }
+        claims = (self.get(PersistentVolumeClaim, name, space) for space, name in names if name)
+        return {claim.volume_name for claim in claims if claim and claim.volume_name}
 
     def attached_volumes(self, node: str) -> set[str]:
         """Return the names of the PersistentVolumes that are attached to a node."""
-        return {
-            str(attachment["spec"].get("source", {}).get("persistentVolumeName", ""))
-            for attachment in self.items(ATTACHMENTS)
-            if attachment["spec"].get("nodeName") == node
-        }
+        attachments = self.all(VolumeAttachment)
+        return {entry.volume_name for entry in attachments if entry.node_name == node}
 
     def last_report(self, name: str) -> str | None:
         """Return the `renewTime` of the node's kubelet lease, or None if it has no lease."""
-        leases = self.items(f"{_LEASES}?fieldSelector=metadata.name%3D{name}")
-        return leases[0]["spec"].get("renewTime") if leases else None
+        leases = self.all(Lease, _LEASE_NAMESPACE, fields=f"metadata.name={name}")
+        return next((lease.renew_time for lease in leases if lease.renew_time), None)
 
     def heartbeats(self) -> dict[str, datetime]:
         """Return when each node's kubelet last renewed its lease."""
         return {
-            lease["metadata"]["name"]: datetime.fromisoformat(lease["spec"]["renewTime"])
-            for lease in self.items(_LEASES)
-            if "renewTime" in lease["spec"]
+            lease.name: datetime.fromisoformat(lease.renew_time)
+            for lease in self.all(Lease, _LEASE_NAMESPACE)
+            if lease.renew_time
         }
 
     def set_unschedulable(self, name: str, unschedulable: bool) -> bool:
@@ -302,6 +299,13 @@ class KubernetesApi:
         if status < HTTPStatus.MULTIPLE_CHOICES or status == HTTPStatus.NOT_FOUND:
             return None
         return refusal_text(status, body)
+
+
+def selecting(collection: str, labels: str = "", fields: str = "") -> str:
+    """Return the path that lists the objects which match a label and a field selector."""
+    selectors = {"labelSelector": labels, "fieldSelector": fields}
+    query = urlencode({name: text for name, text in selectors.items() if text}, safe="/!,")
+    return f"{collection}?{query}" if query else collection
 
 
 def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:

@@ -23,9 +23,10 @@ def applied_manifest(api: KubernetesApi, release: str, previous: str, attempted:
     for entry in looked_up(api, release, list((before | after).values())):
         identity = identity_of(entry.manifest)
         if entry.live is None or identity not in after:
-            documents.append(entry.manifest)
+            documents.append(entry.manifest.raw)
         else:
-            documents.append(_applied(before.get(identity), after[identity], entry.live))
+            old = before[identity].raw if identity in before else None
+            documents.append(_applied(old, after[identity].raw, entry.live.raw))
     return go_yaml.dump_all(documents)
 
 

@@ -1,6 +1,27 @@
 """The containers of a pod or a pod template, and their states."""
 
-from .fields import Fields, field, flag, is_present, number, part, parts, text, text_map, texts
+from typing import Final
+
+from .fields import (
+    Fields,
+    field,
+    flag,
+    is_present,
+    json_list,
+    number,
+    part,
+    parts,
+    text,
+    text_map,
+    texts,
+)
+
+FAILED_PULLS: Final = ("ErrImagePull", "ImagePullBackOff")
+
+_STARTING: Final = ("ContainerCreating", "PodInitializing")
+
+_WITH_SAFE_MESSAGE: Final = (*FAILED_PULLS, "CreateContainerConfigError")
+"""The messages of other reasons can quote a container's command, environment or log."""
 
 
 class Mount(Fields):
@@ -18,6 +39,18 @@ class Container(Fields):
     has_host_port = field("ports", lambda ports: any("hostPort" in port for port in ports or ()))
     is_sidecar = field("restartPolicy", lambda policy: bool(policy == "Always"))
     """Whether an init container keeps running beside the main containers."""
+    _env = json_list("env")
+    _env_from = json_list("envFrom")
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """Its variables. The value is empty if it comes from another object."""
+        return {variable["name"]: variable.get("value", "") for variable in self._env}
+
+    @property
+    def environment_secrets(self) -> list[str]:
+        """The names of the Secrets whose keys all become variables."""
+        return [source["secretRef"]["name"] for source in self._env_from if "secretRef" in source]
 
     @property
     def image_tag(self) -> str:
@@ -44,3 +77,32 @@ class ContainerStatus(Fields):
     @property
     def last_end(self) -> ContainerState | None:
         return self.terminated or self._terminated_before
+
+    @property
+    def has_log(self) -> bool:
+        return self.is_running or self.last_end is not None
+
+    @property
+    def has_crashed(self) -> bool:
+        """One that ended with its node's reboot has exited normally, or for no known reason."""
+        end = self.last_end
+        return end is not None and end.exit_code != 0 and end.reason != "Unknown"
+
+    @property
+    def is_down(self) -> bool:
+        """The reason is Unknown if the container has ended with its node's reboot."""
+        state = self.waiting or self.terminated
+        return state is not None and state.reason not in ("", "Unknown", *_STARTING)
+
+    @property
+    def failure(self) -> str | None:
+        """Why it does not run, without text that could be secret. None if it may only be slow."""
+        waiting = self.waiting or ContainerState({})
+        if waiting.reason in _WITH_SAFE_MESSAGE and waiting.message:
+            return f"{waiting.reason}: {waiting.message}"
+        if waiting.reason in _STARTING:
+            return None
+        if not (end := self.last_end):
+            return waiting.reason or None
+        cause = f"container {self.name} exited with code {end.exit_code}"
+        return f"{waiting.reason or 'crashed'}: {cause} ({end.reason or 'Error'})"

@@ -9,18 +9,20 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
-from urllib.parse import quote
 
 import pulumi
 
 from oxide_components.errors import OxideError
 
 from .api import MERGE_PATCH, KubernetesApi, refusal_text
+from .fields import text
+from .kinds import Secret
+from .kube_object import KubeObject
 
 NAMESPACE = "kube-system"
 """Namespace of all add-ons. It is the only namespace in which Talos allows host networking."""
 
-_SECRETS = f"/api/v1/namespaces/{NAMESPACE}/secrets"
+_SECRETS = Secret.collection(NAMESPACE)
 
 NEXT_IS_OURS = "oxide/next-revision"
 """
@@ -52,22 +54,25 @@ def owned_by(release: str) -> dict[str, dict[str, str | None]]:
     }
 
 
-class Revision:
-    """One revision of a Helm release, read from the Secret in which Helm stores it."""
+class Revision(Secret):
+    """The Secret in which Helm stores one revision of a release."""
 
-    def __init__(self, secret: Mapping[str, Any]) -> None:
-        self._secret = secret
-        self.metadata = secret["metadata"]
-        self.number = int(self.metadata["labels"]["version"])
-        self.status: str = self.metadata["labels"].get("status", "unknown")
-        annotations = self.metadata.get("annotations") or {}
-        self.next_is_ours: bool = annotations.get(NEXT_IS_OURS) == str(self.number + 1)
+    status = text("metadata.labels.status", "unknown")
+    creation_timestamp = text("metadata.creationTimestamp")
+
+    @property
+    def number(self) -> int:
+        return int(self.labels["version"])
+
+    @property
+    def next_is_ours(self) -> bool:
+        return self.annotations.get(NEXT_IS_OURS) == str(self.number + 1)
 
     @property
     def release(self) -> dict[str, Any]:
         """The decoded release. Helm stores it as gzipped JSON, Base64-encoded twice."""
         try:
-            packed = base64.b64decode(base64.b64decode(self._secret["data"]["release"]))
+            packed = base64.b64decode(self.value("release"))
             release: dict[str, Any] = json.loads(gzip.decompress(packed))
         except binascii.Error, OSError, EOFError, zlib.error, ValueError:
             raise OxideError(
@@ -78,8 +83,7 @@ class Revision:
     @property
     def is_manual(self) -> bool:
         """Whether the `helm` command has made it. Oxide and `helm test` can add field managers."""
-        entries = self.metadata.get("managedFields") or ()
-        managers = {entry.get("manager", "").lower() for entry in entries}
+        managers = {entry.get("manager", "").lower() for entry in self.managed_fields}
         return "helm" in managers and not any(name.startswith("pulumi") for name in managers)
 
     @property
@@ -89,6 +93,12 @@ class Revision:
         with suppress(OxideError):
             description = (self.release.get("info") or {}).get("description", "")
         return self.status == _DEPLOYED and not description.endswith(_MADE_BASE)
+
+
+def is_owned(target: KubeObject, release: str) -> bool:
+    marks = owned_by(release)
+    has_labels = marks["labels"].items() <= target.labels.items()
+    return has_labels and marks["annotations"].items() <= target.annotations.items()
 
 
 class KnowsReleases:
@@ -102,15 +112,14 @@ class KnowsReleases:
 
 def incomplete_releases(api: KubernetesApi) -> dict[str, str]:
     """Describe each release's newest revision if Pulumi has not made and completed it."""
-    selector = quote(f"owner=helm,status!={_SUPERSEDED}")
-    revisions = map(Revision, api.items(f"{_SECRETS}?labelSelector={selector}"))
+    revisions = api.all(Revision, NAMESPACE, labels=f"owner=helm,status!={_SUPERSEDED}")
     newest = {
-        revision.metadata["labels"]["name"]: revision
+        revision.labels["name"]: revision
         for revision in sorted(revisions, key=lambda revision: revision.number)
     }
     # Include the time, because the numbers start again if a release is reinstalled.
     return {
-        name: f"revision {revision.number} of {revision.metadata['creationTimestamp']}"
+        name: f"revision {revision.number} of {revision.creation_timestamp}"
         for name, revision in newest.items()
         if revision.is_manual or not revision.is_complete
     }
@@ -133,9 +142,9 @@ class HelmHistory:
         return revisions[-1] if revisions else None
 
     def _select(self, *terms: str) -> list[Revision]:
-        selector = quote(",".join(["owner=helm", f"name={self._release}", *terms]))
-        items = self.api.items(f"{_SECRETS}?labelSelector={selector}")
-        return sorted(map(Revision, items), key=lambda revision: revision.number)
+        selector = ",".join(["owner=helm", f"name={self._release}", *terms])
+        revisions = self.api.all(Revision, NAMESPACE, labels=selector)
+        return sorted(revisions, key=lambda revision: revision.number)
 
     def values(self) -> dict[str, Any]:
         """Return the user-supplied values of the newest revision. Empty if there is no revision."""
@@ -197,8 +206,7 @@ class HelmHistory:
         killed = revisions[-1] if revisions and revisions[-1].status in _UNFINISHED else None
         if killed:
             ours = len(revisions) > 1 and revisions[-2].next_is_ours
-            began = datetime.fromisoformat(killed.metadata["creationTimestamp"])
-            if not ours and now < (free := began.astimezone(UTC) + abandoned_after):
+            if not ours and now < (free := killed.created_at.astimezone(UTC) + abandoned_after):
                 raise OxideError(
                     f"another Helm operation is in progress on {self._release} (revision "
                     f"{killed.number}, {killed.status}). This stack did not start it. Wait for "
@@ -241,11 +249,11 @@ class HelmHistory:
     def _write(self, revision: Revision, release: dict[str, Any], status: str) -> None:
         release["info"]["status"] = status
         # As compact as Helm stores it, because a Secret holds at most 1 MiB.
-        text = json.dumps(release, separators=(",", ":"))
-        packed = base64.b64encode(gzip.compress(text.encode(), compresslevel=9))
+        compact = json.dumps(release, separators=(",", ":"))
+        packed = base64.b64encode(gzip.compress(compact.encode(), compresslevel=9))
         # Send the resourceVersion, so that the patch fails if the revision has changed. That would
         # mean that a Helm operation is still running.
-        version = revision.metadata["resourceVersion"]
+        version = revision.resource_version
         change = {
             "metadata": {"resourceVersion": version, "labels": {"status": status}},
             "data": {"release": base64.b64encode(packed).decode()},
@@ -255,7 +263,7 @@ class HelmHistory:
     def _change(
         self, revision: Revision, method: str, change: Mapping[str, Any] | None = None
     ) -> None:
-        path = f"{_SECRETS}/{revision.metadata['name']}"
+        path = f"{_SECRETS}/{revision.name}"
         status, answer = self.api.request(method, path, change, MERGE_PATCH)
         if status not in (200, 202):
             reason = refusal_text(status, answer)

@@ -5,6 +5,8 @@ from datetime import UTC, datetime
 from functools import cached_property
 from typing import Any, ClassVar, Final
 
+from oxide_components.common.formats.json_path import values_at
+
 from .fields import Fields, field, flag, json_list, number, parts, text, text_map, texts, timestamp
 
 _LONG_AGO: Final = datetime.fromtimestamp(0, UTC)
@@ -49,6 +51,7 @@ class KubeObject(Fields, Mapping[str, Any]):
     api_root: ClassVar[str] = "/api/v1"
     plural: ClassVar[str]
 
+    api_version = text("apiVersion")
     name = text("metadata.name")
     namespace = text("metadata.namespace")
     uid = text("metadata.uid")
@@ -128,6 +131,14 @@ class KubeObject(Fields, Mapping[str, Any]):
         """Return whether the status of the condition is True."""
         condition = self.condition(type_)
         return condition is not None and condition.status == "True"
+
+    def values_at(self, json_path: str) -> list[str]:
+        """Return what a user's JSONPath expression selects, formatted as kubectl prints it."""
+        return values_at(self.raw, json_path)
+
+
+def label_selector(labels: Mapping[str, str]) -> str:
+    return ",".join(f"{key}={value}" for key, value in labels.items())
 
 
 def qualified(namespace: str, name: str) -> str:

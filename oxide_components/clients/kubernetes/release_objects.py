@@ -3,20 +3,21 @@ Find and recreate objects of a Helm release that were deleted from the cluster. 
 detect such deletions.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Any, Final
+from typing import Final
 from urllib.parse import quote
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 
 from .api import KubernetesApi
+from .discovery import ResourceType, resource_types
 from .helm_history import NAMESPACE, Revision, owned_by
-
-WORKLOADS: Final = ("DaemonSet", "Deployment", "StatefulSet")
+from .kube_object import KubeObject
+from .workloads import WORKLOADS
 
 _TRANSIENT: Final = ("Job", "Pod")
 """
@@ -30,33 +31,25 @@ class ReleaseObject:
     """One Kubernetes object from the manifest of a Helm release's newest revision."""
 
     release: str
-    manifest: Mapping[str, Any] = field(repr=False)
+    manifest: KubeObject = field(repr=False)
     collection: str
     """The API path for creating objects of this kind."""
-    live: Mapping[str, Any] | None = field(repr=False)
-    """The object in the cluster; None if it was deleted."""
-
-    @property
-    def kind(self) -> str:
-        return str(self.manifest["kind"])
-
-    @property
-    def name(self) -> str:
-        return str(self.manifest["metadata"]["name"])
+    live: KubeObject | None = field(repr=False)
+    """The object in the cluster, which is a `Workload` if it can be. None if it was deleted."""
 
     def __str__(self) -> str:
-        return f"{self.kind} {self.name}"
+        return f"{self.manifest.kind} {self.manifest.name}"
 
     def restore(self, api: KubernetesApi) -> None:
         """
         Recreate the object from its manifest, with the labels and annotations that mark it as part
         of the Helm release. Do nothing if the object already exists.
         """
-        metadata = dict(self.manifest["metadata"])
+        metadata = dict(self.manifest.raw["metadata"])
         for key, entries in owned_by(self.release).items():
             metadata[key] = {**(metadata.get(key) or {}), **entries}
         path = f"{self.collection}?fieldManager=helm"
-        status, _ = api.request("POST", path, {**self.manifest, "metadata": metadata})
+        status, _ = api.request("POST", path, {**self.manifest.raw, "metadata": metadata})
         if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.CONFLICT:
             # Omit the response body: it can quote the data of a Secret.
             raise OxideError(
@@ -69,68 +62,49 @@ class ReleaseObject:
 def release_objects(api: KubernetesApi, release: str, revision: Revision) -> list[ReleaseObject]:
     """Fetch each object of a revision from the cluster, in the order of its manifest."""
     manifests = parsed_manifest(release, revision.release.get("manifest") or "").values()
-    lasting = [manifest for manifest in manifests if manifest["kind"] not in _TRANSIENT]
+    lasting = [manifest for manifest in manifests if manifest.kind not in _TRANSIENT]
     return looked_up(api, release, lasting)
 
 
-def identity_of(manifest: Mapping[str, Any]) -> tuple[str, ...]:
-    metadata = manifest["metadata"]
-    return manifest["kind"], metadata.get("namespace") or NAMESPACE, metadata["name"]
+def identity_of(manifest: KubeObject) -> tuple[str, ...]:
+    return manifest.kind, manifest.namespace or NAMESPACE, manifest.name
 
 
-def parsed_manifest(release: str, text: str) -> dict[tuple[str, ...], Mapping[str, Any]]:
+def parsed_manifest(release: str, text: str) -> dict[tuple[str, ...], KubeObject]:
     """Return the objects of a manifest by their identity. Of duplicates, the first one counts."""
     try:
         documents = go_yaml.load_manifest(text)
     except go_yaml.YAMLError:
         # Omit the parser's message, which can quote a Secret.
         raise OxideError(f"the manifest of the Helm release {release} is not valid YAML") from None
-    manifests: dict[tuple[str, ...], Mapping[str, Any]] = {}
-    for document in documents:
-        if (document.get("metadata") or {}).get("name"):
-            manifests.setdefault(identity_of(document), document)
+    manifests: dict[tuple[str, ...], KubeObject] = {}
+    for manifest in map(KubeObject, documents):
+        if manifest.name:
+            manifests.setdefault(identity_of(manifest), manifest)
     return manifests
 
 
 def looked_up(
-    api: KubernetesApi, release: str, manifests: Sequence[Mapping[str, Any]]
+    api: KubernetesApi, release: str, manifests: Sequence[KubeObject]
 ) -> list[ReleaseObject]:
     """Fetch the object of each manifest, except those of kinds that the cluster does not serve."""
-    versions = list({manifest["apiVersion"] for manifest in manifests})
+    versions = list({manifest.api_version for manifest in manifests})
 
-    def look_up(manifest: Mapping[str, Any]) -> ReleaseObject | None:
-        kind = served[manifest["apiVersion"]].get(manifest["kind"])
-        if kind is None:
+    def types_by_kind(version: str) -> dict[str, ResourceType]:
+        return {entry.kind: entry for entry in resource_types(api, version)}
+
+    def look_up(manifest: KubeObject) -> ReleaseObject | None:
+        resource_type = served[manifest.api_version].get(manifest.kind)
+        if resource_type is None:
             # The CRD was deleted, so the object cannot exist.
             return None
-        namespace = manifest["metadata"].get("namespace") or NAMESPACE
-        scope = f"/namespaces/{namespace}" if kind["namespaced"] else ""
-        collection = f"{_root(manifest['apiVersion'])}{scope}/{kind['name']}"
+        collection = resource_type.collection(manifest.namespace or NAMESPACE)
         # A rejected revision can have names that are not even valid in a path.
-        name = quote(str(manifest["metadata"]["name"]), safe=":")
-        live = None if "%" in name else api.call("GET", f"{collection}/{name}")
+        name = quote(str(manifest.name), safe=":")
+        raw = None if "%" in name else api.call("GET", f"{collection}/{name}")
+        live = WORKLOADS.get(manifest.kind, KubeObject)(raw) if raw else None
         return ReleaseObject(release=release, manifest=manifest, collection=collection, live=live)
 
     with ThreadPoolExecutor(8) as threads:
-        served = dict(
-            zip(versions, threads.map(lambda version: _kinds(api, version), versions), strict=True)
-        )
+        served = dict(zip(versions, threads.map(types_by_kind, versions), strict=True))
         return list(filter(None, threads.map(look_up, manifests)))
-
-
-def ready_pods(workload: Mapping[str, Any]) -> tuple[int, int]:
-    """Return the ready and desired pod counts of a DaemonSet, Deployment or StatefulSet."""
-    status = workload.get("status") or {}
-    if workload.get("kind") == "DaemonSet":
-        return status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
-    return status.get("readyReplicas", 0), workload["spec"].get("replicas", 1)
-
-
-def _root(api_version: str) -> str:
-    return f"/apis/{api_version}" if "/" in api_version else f"/api/{api_version}"
-
-
-def _kinds(api: KubernetesApi, api_version: str) -> dict[str, Mapping[str, Any]]:
-    """Return the resource types that an API version serves, by kind. Subresources are left out."""
-    listed = (api.call("GET", _root(api_version)) or {}).get("resources") or ()
-    return {resource["kind"]: resource for resource in listed if "/" not in resource["name"]}

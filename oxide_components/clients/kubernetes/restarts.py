@@ -7,14 +7,16 @@ therefore has to restart after the API servers have switched to the new CA.
 """
 
 import hashlib
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from oxide_components.errors import listed
 
 from . import cilium_agents
 from .api import MERGE_PATCH, KubernetesApi
 from .helm_history import NAMESPACE
+from .kinds import ConfigMap
+from .pods import Pod
+from .workloads import DaemonSet, Deployment
 
 _APPS: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}"
 _RESTARTED_FOR: Final = "oxide/restarted-for-ca"
@@ -39,18 +41,17 @@ def unpublished_reason(api: KubernetesApi, authority: str) -> str | None:
     Return None if the ConfigMap `kube-root-ca.crt` in kube-system contains the CA certificate
     `authority`, so that new pods trust it. Otherwise return a message that says it is missing.
     """
-    path = f"/api/v1/namespaces/{NAMESPACE}/configmaps/kube-root-ca.crt"
-    config_map = api.call("GET", path) or {}
-    has_it = authority.strip() in (config_map.get("data") or {}).get("ca.crt", "")
+    config_map = api.get(ConfigMap, "kube-root-ca.crt", NAMESPACE)
+    has_it = config_map and authority.strip() in config_map.data.get("ca.crt", "")
     return None if has_it else "the ConfigMap kube-root-ca.crt does not contain the new CA yet"
 
 
 def workloads(api: KubernetesApi) -> list[str]:
     """Return the Deployments and DaemonSets in kube-system to restart, in the order of restart."""
     names = {
-        f"{kind}/{workload['metadata']['name']}"
-        for kind in ("deployments", "daemonsets")
-        for workload in api.items(f"{_APPS}/{kind}")
+        f"{kind.plural}/{workload.name}"
+        for kind in (Deployment, DaemonSet)
+        for workload in api.all(kind, NAMESPACE)
     }
     return [
         *(name for name in _AWAITED if name in names),
@@ -73,12 +74,12 @@ def restart(api: KubernetesApi, name: str, authority: str) -> str | None:
         return None
     if name == "daemonsets/cilium":
         return cilium_agents.rollout_reason(api)
-    status: Mapping[str, Any] = workload.get("status") or {}
-    if status.get("observedGeneration", 0) < workload["metadata"]["generation"]:
+    deployment = Deployment(workload)
+    if not deployment.is_observed:
         return "its controller has not seen the restart"
-    wanted = min(workload["spec"].get("replicas", 1), 1)
-    old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
-    ready = max(status.get("availableReplicas", 0) - old, 0)
+    wanted = min(deployment.desired, 1)
+    old = deployment.existing - deployment.updated
+    ready = max(deployment.available - old, 0)
     return None if ready >= wanted else f"{ready} of {wanted} new pods are ready"
 
 
@@ -88,8 +89,8 @@ def restart_advice(api: KubernetesApi) -> str | None:
     service account token, and so can call the Kubernetes API. Return None if there are no such
     pods.
     """
-    pods = api.items(f"/api/v1/pods?fieldSelector=metadata.namespace!%3D{NAMESPACE}")
-    namespaces = sorted({pod["metadata"]["namespace"] for pod in pods if _has_token(pod)})
+    pods = api.all(Pod, fields=f"metadata.namespace!={NAMESPACE}")
+    namespaces = sorted({pod.namespace for pod in pods if _has_token(pod)})
     if not namespaces:
         return None
     return (
@@ -98,7 +99,6 @@ def restart_advice(api: KubernetesApi) -> str | None:
     )
 
 
-def _has_token(pod: Mapping[str, Any]) -> bool:
-    volumes = pod["spec"].get("volumes") or ()
-    is_running = pod["status"].get("phase") == "Running"
-    return is_running and any(volume["name"].startswith("kube-api-access") for volume in volumes)
+def _has_token(pod: Pod) -> bool:
+    has_volume = any(volume.name.startswith("kube-api-access") for volume in pod.volumes)
+    return has_volume and pod.phase == "Running"

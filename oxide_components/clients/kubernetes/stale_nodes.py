@@ -10,7 +10,8 @@ from http import HTTPStatus
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi, refusal_text
-from .objects import KubeNode, qualified_name
+from .objects import KubeNode
+from .pods import Pod
 
 _PREFIX = "hcloud://"
 
@@ -37,12 +38,11 @@ def delete_with_pods(api: KubernetesApi, name: str) -> None:
 def delete_pods_on(api: KubernetesApi, name: str) -> None:
     """Try all pods before raising, because an admission webhook or policy may keep only some."""
     refusals = []
-    for pod in api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{name}"):
-        path = "/api/v1/namespaces/{namespace}/pods/{name}".format_map(pod["metadata"])
-        status, answer = api.request("DELETE", path)
+    for pod in api.all(Pod, fields=f"spec.nodeName={name}"):
+        status, answer = api.request("DELETE", pod.path)
         if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.NOT_FOUND:
             reason = refusal_text(status, answer).rstrip(".")
-            refusals.append(f"pod {qualified_name(pod)}: {reason}")
+            refusals.append(f"pod {pod.qualified_name}: {reason}")
     if refusals:
         raise ApiUnavailableError(f"Kubernetes refuses to delete {listed(refusals, 1, '; and ')}")
 

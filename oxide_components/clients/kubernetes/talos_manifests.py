@@ -6,6 +6,8 @@ and from the inline and extra manifests in the machine config.
 from typing import Final
 
 from .api import KubernetesApi
+from .kinds import ConfigMap
+from .workloads import Deployment
 
 INVENTORY: Final = "/api/v1/namespaces/kube-system/configmaps/talos-bootstrap-manifests-inventory"
 """
@@ -17,15 +19,11 @@ current manifests.
 """
 
 
-_COREDNS_FIELDS: Final = (
-    ("/api/v1/namespaces/kube-system/configmaps", "f:data", "Corefile"),
-    ("/apis/apps/v1/namespaces/kube-system/deployments", "f:spec", "replicas"),
-)
+_COREDNS_FIELDS: Final = ((ConfigMap, "f:data", "Corefile"), (Deployment, "f:spec", "replicas"))
 """
 The CoreDNS fields that users often edit, and that a Kubernetes upgrade resets.
 
-Each entry is a tuple of the API path that lists objects of the kind, the key of the field's parent
-in `managedFields`, and the field's name.
+Each entry has the kind, the key of the field's parent in `managedFields`, and the field's name.
 """
 
 
@@ -37,12 +35,11 @@ def coredns_reset_warning(api: KubernetesApi) -> str | None:
     Talos manages the object but no longer owns the field.
     """
     changed = []
-    for path, parent, field in _COREDNS_FIELDS:
-        for resource in api.items(f"{path}?fieldSelector=metadata.name%3Dcoredns"):
-            managers = resource["metadata"].get("managedFields") or ()
+    for kind, parent, field in _COREDNS_FIELDS:
+        for resource in api.all(kind, "kube-system", fields="metadata.name=coredns"):
             owned = [
                 manager["fieldsV1"].get(parent, {})
-                for manager in managers
+                for manager in resource.managed_fields
                 if manager["manager"] == "talos"
             ]
             if owned and not any(f"f:{field}" in fields for fields in owned):

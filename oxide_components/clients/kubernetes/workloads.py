@@ -1,59 +1,36 @@
-"""Read the DaemonSets, Deployments and StatefulSets of add-ons, and tell new pods from old ones."""
+"""The DaemonSet, Deployment and StatefulSet, and the records of their pod templates."""
 
-from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping
 from datetime import datetime
 from math import ceil
-from typing import Any, Final
-from urllib.parse import quote
+from typing import Final
 
-from .api import KubernetesApi
 from .containers import Container
-from .fields import json_object, number, parts, text
-from .helm_history import NAMESPACE
-from .kube_object import KubeObject
-from .pod_status import PodStatus
+from .fields import Json, flag, json_object, number, parts, text, text_map
+from .kube_object import KubeObject, label_selector
 from .volumes import PersistentVolumeClaim
+
+TEMPLATE_HASH: Final = "controller-revision-hash"
+"""The label that names the template of a DaemonSet's or StatefulSet's pod."""
 
 _APPS: Final = "/apis/apps/v1"
 _REVISION: Final = "deployment.kubernetes.io/revision"
-_HASH: Final = "controller-revision-hash"
-
-_SAFE_EVENTS: Final = ("FailedCreate", "FailedMount", "FailedCreatePodSandBox")
-"""Events that explain a pod's absence. Others, such as a failed probe, can quote its output."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class Template:
-    """The current pod template of a workload."""
+class ControllerRevision(KubeObject):
+    """One pod template of a DaemonSet or StatefulSet."""
 
-    creator: str
-    """The UID of the object that creates its pods."""
-    owners: Collection[str]
-    """The UIDs of the objects that own pods of any template."""
-    hash: str | None
-    applied_at: datetime | None
-    """When the workload last changed, by the API server's clock."""
-    is_numbered: bool = True
-    """Whether `Workload.version` counts it. With `Recreate`, the old pods have to end first."""
+    api_root = _APPS
+    plural = "controllerrevisions"
+
+    revision = number("revision")
 
 
-@dataclass(frozen=True)
-class Pods:
-    """The pods of a workload that have not ended, and those that a DaemonSet has not replaced."""
+class ReplicaSet(KubeObject):
+    api_root = _APPS
+    plural = "replicasets"
 
-    current: list[PodStatus]
-    outdated: list[PodStatus]
-    """The pods of earlier templates, and those that are terminating."""
-    template: Template
-
-    @property
-    def working(self) -> int:
-        return sum(pod.is_working for pod in self.current)
-
-    @property
-    def nodes(self) -> set[str]:
-        return {pod.node for pod in (*self.current, *self.outdated)}
+    template = json_object("spec.template")
 
 
 class Workload(KubeObject):
@@ -64,136 +41,61 @@ class Workload(KubeObject):
     desired = number("spec.replicas", 1)
     ready = number("status.readyReplicas")
     containers = parts("spec.template.spec.containers", Container)
-    _metadata = json_object("metadata")
-    _spec = json_object("spec")
-    _status = json_object("status")
-    _strategy = json_object("spec.updateStrategy")
+    has_selector_expressions = flag("spec.selector.matchExpressions")
+    _match_labels = text_map("spec.selector.matchLabels")
+    _observed_generation = number("status.observedGeneration")
+    _is_paused = flag("spec.paused")
+    _strategy = text("spec.updateStrategy.type")
+    _limits = json_object("spec.updateStrategy.rollingUpdate")
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
 
     @property
     def addon(self) -> str:
         """The name of its Helm release, or its own name if it has none."""
         return self.release_name or self.name
 
-    def __str__(self) -> str:
-        return f"{self.kind} {self.name}"
+    @property
+    def selector(self) -> str:
+        """The label selector of its pods, without any `matchExpressions`."""
+        return label_selector(self._match_labels)
 
     @property
     def is_observed(self) -> bool:
         """Whether its controller has seen the last change."""
-        return bool(self._status.get("observedGeneration", 0) >= self._metadata["generation"])
+        return self._observed_generation >= self.generation
 
     @property
     def is_new(self) -> bool:
-        return bool(self._metadata["generation"] == 1)
+        return self.generation == 1
 
     @property
     def version(self) -> str:
         """Changes with each rollout that the controller has observed, including a revert."""
-        if self.kind == "Deployment":
-            # A Deployment's generation also counts changes of its annotations.
-            return f"{self.annotations.get(_REVISION)}/{self.desired}"
-        return str(self._metadata["generation"])
+        return str(self.generation)
 
     @property
     def strategy(self) -> str:
         """The type of its update strategy, or "paused" or "partitioned"."""
-        if self._spec.get("paused"):
+        if self._is_paused:
             return "paused"
-        if (self._strategy.get("rollingUpdate") or {}).get("partition"):
-            return "partitioned"
-        return str(self._strategy["type"])
+        return "partitioned" if self._limits.get("partition") else self._strategy
 
     @property
     def stops_pods_first(self) -> bool:
-        limits = self._strategy.get("rollingUpdate") or {}
-        return self.strategy == "Recreate" or limits.get("maxSurge") == 0
+        return self.strategy == "Recreate" or self._limits.get("maxSurge") == 0
 
     @property
     def pods_at_once(self) -> int:
         """The number of stuck pods that can stop its rollout."""
-        if self.kind != "DaemonSet":
-            return 1
-        limits = self._strategy.get("rollingUpdate") or {}
-        limit = limits.get("maxSurge") or limits.get("maxUnavailable") or 1
-        if isinstance(limit, str):
-            return max(1, ceil(int(limit.removesuffix("%")) * self.desired / 100))
-        return int(limit)
+        return 1
 
-    def reloaded(self, api: KubernetesApi) -> Workload | None:
-        return api.get(type(self), self.name, self.namespace)
-
-    def template(self, api: KubernetesApi) -> Template:
-        if self.kind == "Deployment":
-            return self._deployment_template(api)
-        template_hash = self._status.get("updateRevision")
-        history = self._owned(api, self._path("controllerrevisions"), {self.uid})
-        newest = max(history, key=lambda revision: int(revision["revision"]), default=None)
-        if newest and self.kind == "DaemonSet":
-            template_hash = newest["metadata"]["labels"][_HASH]
-        applied_at = self._changed_at(newest["metadata"] if newest else {})
-        return Template(
-            creator=self.uid, owners={self.uid}, hash=template_hash, applied_at=applied_at
-        )
-
-    def _deployment_template(self, api: KubernetesApi) -> Template:
-        replica_sets = self._owned(api, self._path("replicasets"), {self.uid})
-        matching = (entry["metadata"] for entry in replica_sets if self._is_current(entry))
-        current: Mapping[str, Any] = next(matching, {})
-        return Template(
-            creator=current.get("uid", self.uid),
-            owners={entry["metadata"]["uid"] for entry in replica_sets},
-            hash=None,
-            applied_at=self._changed_at(current),
-            is_numbered=bool(current),
-        )
-
-    def _is_current(self, replica_set: Mapping[str, Any]) -> bool:
-        revision = replica_set["metadata"]["annotations"].get(_REVISION)
-        has_template = _without_hash(replica_set["spec"]) == _without_hash(self._spec)
-        return has_template and revision == self.annotations.get(_REVISION)
-
-    def _changed_at(self, revision: Mapping[str, Any]) -> datetime | None:
+    def changed_at(self, revision: KubeObject | None) -> datetime | None:
         """A change that only removes fields, as many reverts do, shows only in the revision."""
-        writes = [*self._metadata.get("managedFields", ()), *revision.get("managedFields", ())]
-        times = [write.get("time") for write in writes if write.get("subresource") != "status"]
-        return max(map(datetime.fromisoformat, filter(None, times)), default=None)
-
-    def pods(self, api: KubernetesApi, template: Template, nodes: Collection[str]) -> Pods:
-        """Omit pods on other nodes than `nodes`. They outlive a deleted Node by up to a minute."""
-        pods = Pods(current=[], outdated=[], template=template)
-        items = self._owned(api, self._path("pods", "/api/v1"), template.owners)
-        owned = [PodStatus(item, api.now()) for item in items]
-        for pod in sorted(owned, key=lambda pod: pod.has_ended):
-            if pod.node and pod.node not in nodes:
-                continue
-            if pod.has_ended and (self.kind != "DaemonSet" or pod.node in pods.nodes):
-                continue
-            has_template = pod.metadata["labels"].get(_HASH) == template.hash
-            if has_template and _is_owned(pod.raw, {template.creator}) and not pod.is_terminating:
-                pods.current.append(pod)
-            else:
-                pods.outdated.append(pod)
-        return pods
-
-    def last_warning(self, api: KubernetesApi, uid: str) -> str | None:
-        """Return the event that says why an object in its namespace cannot start a pod."""
-        selector = quote(f"involvedObject.uid={uid}")
-        events = api.items(f"{self._path('events', '/api/v1')}?fieldSelector={selector}")
-        last = max(reversed(events), key=_time_of, default=None)
-        if last and last.get("reason") in _SAFE_EVENTS:
-            return f"{last['reason']}: {last.get('message')}"
-        return None
-
-    def _path(self, plural: str, root: str = _APPS) -> str:
-        return f"{root}/namespaces/{self.namespace}/{plural}"
-
-    def _owned(
-        self, api: KubernetesApi, path: str, owners: Collection[str]
-    ) -> list[dict[str, Any]]:
-        labels = self._spec["selector"].get("matchLabels") or {}
-        selector = quote(",".join(f"{key}={value}" for key, value in labels.items()))
-        items = api.items(f"{path}?labelSelector={selector}")
-        return [item for item in items if _is_owned(item, owners)]
+        writes = [*self.managed_fields, *(revision.managed_fields if revision else ())]
+        times = [write["time"] for write in writes if _is_change(write)]
+        return max(map(datetime.fromisoformat, times), default=None)
 
 
 class DaemonSet(Workload):
@@ -201,45 +103,59 @@ class DaemonSet(Workload):
 
     desired = number("status.desiredNumberScheduled")
     ready = number("status.numberReady")
+    updated = number("status.updatedNumberScheduled")
+    available = number("status.numberAvailable")
+
+    @property
+    def pods_at_once(self) -> int:
+        limit = self._limits.get("maxSurge") or self._limits.get("maxUnavailable") or 1
+        if isinstance(limit, str):
+            return max(1, ceil(int(limit.removesuffix("%")) * self.desired / 100))
+        return int(limit)
 
 
 class Deployment(Workload):
     plural = "deployments"
 
-    _strategy = json_object("spec.strategy")
+    existing = number("status.replicas")
+    updated = number("status.updatedReplicas")
+    available = number("status.availableReplicas")
+    _template = json_object("spec.template")
+    _strategy = text("spec.strategy.type")
+    _limits = json_object("spec.strategy.rollingUpdate")
+
+    @property
+    def version(self) -> str:
+        """A Deployment's generation also counts changes of its annotations."""
+        return f"{self.annotations.get(_REVISION)}/{self.desired}"
+
+    def is_rolling_out(self, replica_set: ReplicaSet) -> bool:
+        """Return whether the ReplicaSet has the current template and revision."""
+        has_template = _without_hash(replica_set.template) == _without_hash(self._template)
+        revision = replica_set.annotations.get(_REVISION)
+        return has_template and revision == self.annotations.get(_REVISION)
 
 
 class StatefulSet(Workload):
     plural = "statefulsets"
 
+    template_hash = text("status.updateRevision")
     claim_templates = parts("spec.volumeClaimTemplates", PersistentVolumeClaim)
     first_ordinal = number("spec.ordinals.start")
     claim_retention_when_scaled = text("spec.persistentVolumeClaimRetentionPolicy.whenScaled")
 
 
-def system_workloads(api: KubernetesApi) -> list[Workload]:
-    """Return the Deployments in kube-system, and all workloads of the Helm releases there."""
-    deployments = api.all(Deployment, NAMESPACE)
-    workloads: list[Workload] = [entry for entry in deployments if not _is_released(entry)]
-    for kind in (DaemonSet, Deployment, StatefulSet):
-        workloads += filter(_is_released, api.all(kind, labels="app.kubernetes.io/managed-by=Helm"))
-    return workloads
+WORKLOADS: Final[Mapping[str, type[Workload]]] = frozendict(
+    DaemonSet=DaemonSet, Deployment=Deployment, StatefulSet=StatefulSet
+)
 
 
-def _without_hash(spec: Mapping[str, Any]) -> dict[str, Any]:
+def _is_change(write: Json) -> bool:
+    return bool(write.get("time")) and write.get("subresource") != "status"
+
+
+def _without_hash(template: Json) -> Json:
     """Return the pod template, without the label in which a ReplicaSet's differs."""
-    metadata = spec["template"]["metadata"]
+    metadata = template["metadata"]
     labels = {**metadata["labels"], "pod-template-hash": None}
-    return {**spec["template"], "metadata": {**metadata, "labels": labels}}
-
-
-def _is_released(workload: Workload) -> bool:
-    return workload.release_namespace == NAMESPACE
-
-
-def _is_owned(raw: Mapping[str, Any], owners: Collection[str]) -> bool:
-    return any(owner["uid"] in owners for owner in raw["metadata"].get("ownerReferences") or ())
-
-
-def _time_of(event: Mapping[str, Any]) -> str:
-    return str(event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
+    return {**template, "metadata": {**metadata, "labels": labels}}

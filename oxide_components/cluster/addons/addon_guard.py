@@ -1,10 +1,12 @@
 """Reject disabling an add-on while Services or PersistentVolumes still depend on it."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.clients.kubernetes.services import Service
+from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET
 from oxide_components.errors import OxideError, listed
 
@@ -22,10 +24,9 @@ class _Users(NamedTuple):
     if the add-on is disabled while such objects exist.
     """
 
-    kind: str
-    """The kind of the dependent objects, such as Service. It must be in the core API group."""
-    are: Callable[[Mapping[str, Any]], bool]
-    """A function that takes an object's `spec`, and returns whether it depends on the add-on."""
+    kind: type[KubeObject]
+    are: Callable[[Any], bool]
+    """Returns whether an object of that kind depends on the add-on."""
     refusal: str
     """Template of the error message, with the placeholders `{count}` and `{names}`."""
 
@@ -36,30 +37,28 @@ _FREE_VOLUMES = (
     "prints"
 )
 
-_PASSPHRASE = {"name": ENCRYPTION_SECRET, "namespace": "kube-system"}
 
-
-def uses_passphrase(spec: Mapping[str, Any]) -> bool:
-    """Return whether Oxide's passphrase encrypts the PersistentVolume with this `spec`."""
-    return bool((spec.get("csi") or {}).get("nodePublishSecretRef") == _PASSPHRASE)
+def uses_passphrase(volume: PersistentVolume) -> bool:
+    """Return whether Oxide's passphrase encrypts the volume."""
+    secret = volume.publish_secret
+    return secret is not None and secret.qualified_name == f"kube-system/{ENCRYPTION_SECRET}"
 
 
 _USERS = {
     CLOUD_CONTROLLER: _Users(
-        "Service",
-        # A Service with a loadBalancerClass belongs to a different controller.
-        lambda spec: spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass"),
+        Service,
+        lambda service: service.has_balancer,
         "{count} of type LoadBalancer would leave behind unmanaged load balancers that are still "
         "billed ({names}). Delete these Services, change their type, or keep the setting enabled",
     ),
     CSI: _Users(
-        "PersistentVolume",
-        lambda spec: (spec.get("csi") or {}).get("driver") == CSI_DRIVER,
+        PersistentVolume,
+        lambda volume: volume.driver == CSI_DRIVER,
         f"without the CSI driver, {{count}} of {CSI_DRIVER} could no longer be mounted or deleted "
         f"({{names}}). {_FREE_VOLUMES}",
     ),
     ENCRYPTION: _Users(
-        "PersistentVolume",
+        PersistentVolume,
         uses_passphrase,
         "that would delete the encryption passphrase, so {count} could never be decrypted again "
         f"({{names}}). {_FREE_VOLUMES}",
@@ -81,9 +80,8 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
     refusals = []
     for name in gone:
         users = _USERS[name]
-        path = f"/api/v1/{users.kind.lower()}s"
         try:
-            resources = KubernetesApi(kubeconfig, timeout=QUICK_API_TIMEOUT).items(path)
+            resources = KubernetesApi(kubeconfig, timeout=QUICK_API_TIMEOUT).all(users.kind)
         except OxideError as error:
             refusals.append(
                 f"oxide:addons.{name} cannot be disabled: Oxide cannot check whether it is in "
@@ -91,9 +89,9 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
                 "or keep the setting enabled"
             )
             continue
-        names = [qualified_name(resource) for resource in resources if users.are(resource["spec"])]
+        names = [resource.qualified_name for resource in resources if users.are(resource)]
         if names:
-            count = f"{len(names)} {users.kind}{'s' if len(names) > 1 else ''}"
+            count = f"{len(names)} {users.kind.__name__}{'s' if len(names) > 1 else ''}"
             reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
             refusals.append(f"oxide:addons.{name} cannot be disabled: {reason}")
     return refusals

@@ -5,8 +5,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final
 
-from oxide_components.clients.kubernetes.api import STORAGE_CLASSES, KubernetesApi
-from oxide_components.clients.kubernetes.helm_history import NAMESPACE, owned_by
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.helm_history import NAMESPACE, is_owned
+from oxide_components.clients.kubernetes.kinds import ClusterRoleBinding
+from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.clients.kubernetes.volumes import StorageClass
 from oxide_components.common.facts.naming import CERTIFICATE_APPROVER
 from oxide_components.common.formats.paths import value_at
 from oxide_components.engine.properties import record
@@ -25,7 +28,7 @@ _COLLECTIONS: Final = {
     "RoleBinding": f"{_RBAC}/namespaces/{NAMESPACE}/rolebindings",
     "Service": f"/api/v1/namespaces/{NAMESPACE}/services",
     "ServiceAccount": f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts",
-    "StorageClass": STORAGE_CLASSES,
+    "StorageClass": StorageClass.collection(),
 }
 
 _OBJECTS: Final[Mapping[str, Sequence[tuple[str, str, str]]]] = {
@@ -114,13 +117,13 @@ def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) 
     foreign = []
     removals = []
     for wanted in objects:
-        live = api.call("GET", f"{_COLLECTIONS[wanted.kind]}/{wanted.name}")
-        if live is None:
+        raw = api.call("GET", f"{_COLLECTIONS[wanted.kind]}/{wanted.name}")
+        if raw is None:
             continue
-        if not _is_owned(live["metadata"], release):
+        if not is_owned(live := KubeObject(raw), release):
             foreign.append(str(wanted))
-            removals.append(_uninstall_command(live["metadata"], release))
-        elif wanted.immutable not in ("", _immutable_fields_of(live)):
+            removals.append(_uninstall_command(live, release))
+        elif wanted.immutable not in ("", _immutable_fields_of(StorageClass(raw))):
             yield (
                 f"oxide:{setting}: changes the reclaimPolicy or parameters "
                 f"of the StorageClass {wanted.placeholder or wanted.name}, which Kubernetes cannot "
@@ -141,8 +144,8 @@ def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) 
 
 
 def _approver_conflicts(api: KubernetesApi) -> Iterator[str]:
-    live = api.call("GET", f"{_COLLECTIONS[APPROVER_BINDING.kind]}/{APPROVER_BINDING.name}")
-    if live and value_at(live, "roleRef.name") != CERTIFICATE_APPROVER:
+    binding = api.get(ClusterRoleBinding, APPROVER_BINDING.name)
+    if binding and binding.role_name != CERTIFICATE_APPROVER:
         yield (
             f"addons.metricsServer and talos.signedKubeletCertificates install {CERTIFICATE_APPROVER}, "
             "which conflicts with what is already installed in the cluster. Revert the setting to "
@@ -152,23 +155,16 @@ def _approver_conflicts(api: KubernetesApi) -> Iterator[str]:
         )
 
 
-def _is_owned(metadata: Mapping[str, Any], release: str) -> bool:
-    marks = owned_by(release).items()
-    return all(entries.items() <= (metadata.get(key) or {}).items() for key, entries in marks)
-
-
-def _uninstall_command(metadata: Mapping[str, Any], release: str) -> str | None:
+def _uninstall_command(live: KubeObject, release: str) -> str | None:
     """Return the command that removes a different Helm release that owns the object."""
-    annotations = metadata.get("annotations") or {}
-    name = annotations.get("meta.helm.sh/release-name")
-    namespace = annotations.get("meta.helm.sh/release-namespace")
+    name, namespace = live.release_name, live.release_namespace
     if not (name and namespace) or (name, namespace) == (release, NAMESPACE):
         return None
     return f"helm -n {namespace} uninstall {name}"
 
 
-def _immutable_fields_of(storage_class: Mapping[str, Any]) -> str:
-    return _immutable(storage_class.get("reclaimPolicy"), storage_class.get("parameters"))
+def _immutable_fields_of(storage_class: StorageClass) -> str:
+    return _immutable(storage_class.reclaim_policy, storage_class.parameters)
 
 
 def _immutable(reclaim_policy: object, parameters: object) -> str:

@@ -7,10 +7,9 @@ from typing import Final
 import pulumi
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.common.process.progress import is_interrupted
 from oxide_components.errors import OxideError
-
-DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 _INTERVAL: Final = 1.0
 
@@ -18,15 +17,10 @@ _INTERVAL: Final = 1.0
 def missing_reason(api: KubernetesApi, definition: str) -> str | None:
     """Return why the named CRD is not established yet, or None once it is."""
     try:
-        resource = api.call("GET", f"{DEFINITIONS}/{definition}") or {}
+        crd = api.get(CustomResourceDefinition, definition)
     except ApiUnavailableError as error:
         return str(error)
-    conditions = (resource.get("status") or {}).get("conditions") or []
-    served = any(
-        condition["type"] == "Established" and condition["status"] == "True"
-        for condition in conditions
-    )
-    return None if served else f"{definition} is not established"
+    return None if crd and crd.has_condition("Established") else f"{definition} is not established"
 
 
 def once_defined(

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from oxide_components.clients.downloads import download
 from oxide_components.clients.kubernetes.api import (
@@ -15,16 +15,14 @@ from oxide_components.clients.kubernetes.api import (
     AdmissionPolicyError,
     KubernetesApi,
 )
+from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.common.facts.versions import parse
 from oxide_components.common.formats import go_yaml
-from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.common.process.progress import log_progress, log_warning
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.errors import OxideError
 from oxide_components.redaction import redacted, without_credentials
 from oxide_components.settings.checks.manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
-
-from .definitions import DEFINITIONS
 
 _VERSION: Final = "gateway.networking.k8s.io/bundle-version"
 _CHANNEL: Final = "gateway.networking.k8s.io/channel"
@@ -108,7 +106,9 @@ def digest(manifest: str | None) -> str | None:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def definitions(version: str, manifest: str | None, urn: str | None) -> list[dict[str, Any]]:
+def definitions(
+    version: str, manifest: str | None, urn: str | None
+) -> list[CustomResourceDefinition]:
     """Load the CRDs from a file, a URL or the official repository.
 
     Raises OxideError if a file is unavailable or its checksum does not match.
@@ -129,17 +129,19 @@ def definitions(version: str, manifest: str | None, urn: str | None) -> list[dic
             raise OxideError(f"{manifest} cannot be read: {error.strerror}") from None
         _check_size(texts[0], manifest)
     try:
-        documents = [document for text in texts for document in go_yaml.load_all(text) if document]
-        documents = [
-            document for document in documents if document["kind"] == "CustomResourceDefinition"
+        documents = filter(None, [*go_yaml.load_all(text) for text in texts])
+        crds = [
+            CustomResourceDefinition(document)
+            for document in documents
+            if document["kind"] == "CustomResourceDefinition"
         ]
     except go_yaml.YAMLError, TypeError, KeyError:
         raise OxideError(f"{_shown(manifest)} is not a file of Kubernetes objects") from None
-    if not documents:
+    if not crds:
         raise OxideError(f"{_shown(manifest)} contains no CustomResourceDefinition")
-    if not all(isinstance(value_at(document, "metadata.name"), str) for document in documents):
+    if not all(crd.name and isinstance(crd.name, str) for crd in crds):
         raise OxideError(f"{_shown(manifest)} contains a CustomResourceDefinition without a name")
-    return documents
+    return crds
 
 
 def crd_source(manifest: str | None) -> str:
@@ -215,7 +217,7 @@ def outdated_reason(props: GatewayApiProps) -> str | None:
     try:
         lacking = _crds_without_v1(props)
         provided = {
-            definition["metadata"]["name"].partition(".")[0]: definition
+            definition.name.partition(".")[0]: definition
             for definition in definitions(props.version, props.manifest, props.urn)
         }
     except OxideError:
@@ -224,9 +226,9 @@ def outdated_reason(props: GatewayApiProps) -> str | None:
     for kind, installed in lacking.items():
         if kind not in provided:
             omitted.append(kind)
-        elif not _serves_v1(provided[kind]):
+        elif not provided[kind].serves("v1"):
             applied.append(kind)
-        elif installed and _kept_reason(_annotations(installed), _annotations(provided[kind])):
+        elif installed and _kept_reason(installed.annotations, provided[kind].annotations):
             kept.append(kind)
     _warn_of_omitted(props, omitted)
     harm = "lack the version v1, without which Cilium serves no Gateway"
@@ -258,25 +260,17 @@ def _warn_of_omitted(props: GatewayApiProps, omitted: Sequence[str]) -> None:
         )
 
 
-def _crds_without_v1(props: GatewayApiProps) -> dict[str, dict[str, Any] | None]:
+def _crds_without_v1(props: GatewayApiProps) -> dict[str, CustomResourceDefinition | None]:
     """Return each needed kind that the cluster does not serve as v1, with its CRD if it has one."""
     kinds = _NEEDED_AS_V1.get(props.version, ())
     if not props.kubeconfig:
         return dict.fromkeys(kinds)
     api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
     installed = {
-        kind: api.call("GET", f"{DEFINITIONS}/{kind}.gateway.networking.k8s.io") for kind in kinds
+        kind: api.get(CustomResourceDefinition, f"{kind}.gateway.networking.k8s.io")
+        for kind in kinds
     }
-    return {kind: crd for kind, crd in installed.items() if not (crd and _serves_v1(crd))}
-
-
-def _serves_v1(definition: Mapping[str, Any]) -> bool:
-    versions = list_at(definition, "spec.versions")
-    return any(entry.get("name") == "v1" and entry.get("served") for entry in versions)
-
-
-def _annotations(definition: Mapping[str, Any]) -> Mapping[str, str]:
-    return definition["metadata"].get("annotations") or {}
+    return {kind: crd for kind, crd in installed.items() if not (crd and crd.serves("v1"))}
 
 
 def denied_reason(props: GatewayApiProps) -> str | None:
@@ -284,23 +278,23 @@ def denied_reason(props: GatewayApiProps) -> str | None:
     try:
         api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
         for definition in definitions(props.version, props.manifest, props.urn):
-            apply_or_keep(api, definition, "&dryRun=All")
+            apply_or_keep(api, definition, is_trial=True)
     except OxideError as error:
         return str(error) if isinstance(error, _DeniedError) else None
     return None
 
 
-def apply_or_keep(api: KubernetesApi, definition: Mapping[str, Any], query: str = "") -> str | None:
+def apply_or_keep(
+    api: KubernetesApi, definition: CustomResourceDefinition, *, is_trial: bool = False
+) -> str | None:
     """Apply a CRD, or return the reason why the cluster keeps the CRD that it has."""
-    name = definition["metadata"]["name"]
-    installed = api.call("GET", f"{DEFINITIONS}/{name}")
-    present = _annotations(installed) if installed else {}
-    wanted = _annotations(definition)
+    installed = api.get(CustomResourceDefinition, definition.name)
+    present = installed.annotations if installed else {}
+    wanted = definition.annotations
     if reason := _kept_reason(present, wanted):
         return reason
-    path = f"{DEFINITIONS}/{name}?fieldManager=oxide&force=true{query}"
     try:
-        api.call("PATCH", path, definition, "application/apply-patch+yaml")
+        api.apply(definition, is_trial=is_trial)
     except AdmissionPolicyError as error:
         if _VERSION in wanted and present.get(_VERSION) == wanted[_VERSION]:
             return (
@@ -309,7 +303,7 @@ def apply_or_keep(api: KubernetesApi, definition: Mapping[str, Any], query: str 
             )
         raise _DeniedError(
             f"the cluster's admission policy {error.policy} rejects the Gateway API CRD "
-            f"{name} that Cilium needs. To disable the policy, run `kubectl delete "
+            f"{definition.name} that Cilium needs. To disable the policy, run `kubectl delete "
             f"validatingadmissionpolicybinding {error.binding}`, and then `pulumi up`"
         ) from None
     return None

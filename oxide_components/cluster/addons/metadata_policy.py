@@ -12,7 +12,7 @@ machine config, including all secrets.
 
 _NAMESPACE_KEY: Final = "k8s:io.kubernetes.pod.namespace"
 
-Literals = frozenset[tuple[str, str]]
+type Literals = frozenset[tuple[str, str]]
 
 
 def metadata_rules(exceptions: Sequence[Mapping[str, Any]] = ()) -> list[dict[str, Any]]:

@@ -4,6 +4,9 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.pod_status import (
+    inspection_command,
+)
 from oxide_components.errors import listed
 
 from .rollout_status import AGENTS, Obstacle
@@ -32,7 +35,7 @@ def failure_advice(awaited: Sequence[Obstacle], desired_nodes: Collection[str]) 
     if awaited:
         first = awaited[0]
         describe = f"kubectl -n {first.workload.namespace} describe {first.workload}".lower()
-        command = first.pod.inspection_command if first.pod else describe
+        command = inspection_command(first.pod) if first.pod else describe
         if first.pod and str(first.workload) == AGENTS:
             otherwise = _WITHOUT_KUBECTL
     return (
@@ -50,7 +53,7 @@ def incomplete_warning(remaining: Sequence[Obstacle]) -> str:
     if stuck_pod := next((obstacle.pod for obstacle in agents if obstacle.is_held_up), None):
         sentences.append(
             "Kubernetes replaces the other agents once the nodes are back. To replace one now, run "
-            f"`kubectl -n {stuck_pod.metadata['namespace']} delete pod {stuck_pod.name}`"
+            f"`kubectl -n {stuck_pod.namespace} delete pod {stuck_pod.name}`"
         )
     return ". ".join(sentences)
 

@@ -6,8 +6,17 @@ from enum import IntEnum
 from typing import Final
 
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.pod_status import PodStatus
-from oxide_components.clients.kubernetes.workloads import Pods, Workload
+from oxide_components.clients.kubernetes.pod_status import (
+    failure_of,
+    is_working,
+    state_of,
+    target_node,
+)
+from oxide_components.clients.kubernetes.pods import Pod
+from oxide_components.clients.kubernetes.workload_pods import (
+    Pods,
+)
+from oxide_components.clients.kubernetes.workloads import Workload
 from oxide_components.errors import listed
 
 from .rollout_nodes import HEARTBEAT_INTERVAL, Nodes, exemption
@@ -31,7 +40,7 @@ class Obstacle:
     state: State
     workload: Workload
     text: str
-    pod: PodStatus | None = None
+    pod: Pod | None = None
     events_of: str = ""
     """The UID of the object whose events may have the cause."""
     cause: str = ""
@@ -43,8 +52,12 @@ class Obstacle:
 
 def obstacles(workload: Workload, pods: Pods, nodes: Nodes) -> list[Obstacle]:
     """Return nothing if all pods of the workload have its current template, and work."""
-    unfinished = [pod for pod in pods.current if not pod.is_working or nodes.is_down(pod.node)]
-    unfinished += [pod for pod in pods.outdated if pod.is_terminating or pod.has_ended]
+    unfinished = [
+        pod
+        for pod in pods.current
+        if not is_working(pod, pods.listed_at) or nodes.is_down(target_node(pod))
+    ]
+    unfinished += [pod for pod in pods.outdated if pod.is_terminating or pod.is_finished]
     remaining = [_obstacle(workload, pod, pods, nodes) for pod in unfinished]
     exempt_pods = [entry.pod for entry in remaining if entry.pod and entry.state == State.EXEMPT]
     stuck = sum(_holds_rollout(workload, pod) for pod in exempt_pods)
@@ -56,28 +69,29 @@ def obstacles(workload: Workload, pods: Pods, nodes: Nodes) -> list[Obstacle]:
     return remaining
 
 
-def _obstacle(workload: Workload, pod: PodStatus, pods: Pods, nodes: Nodes) -> Obstacle:
+def _obstacle(workload: Workload, pod: Pod, pods: Pods, nodes: Nodes) -> Obstacle:
     title = _title(pod)
-    is_down = nodes.is_down(pod.node) and pod.node not in nodes.skipped
-    node = nodes.registered[pod.node] if is_down else None
+    name = target_node(pod)
+    is_down = nodes.is_down(name) and name not in nodes.skipped
+    node = nodes.registered[name] if is_down else None
     if reason := exemption(workload, pod, pods, nodes):
         return Obstacle(State.EXEMPT, workload, f"{title}: {reason}", pod, down_node=node)
     if node:
         text = f"{title}: the node went down during this change"
         return Obstacle(State.FAILING, workload, text, pod, cause="node NotReady", down_node=node)
-    if (failure := pod.failure) and not pod.is_terminating:
+    if (failure := failure_of(pod)) and not pod.is_terminating:
         return Obstacle(State.FAILING, workload, f"{title}: {failure}", pod, cause=failure)
-    text = f"{title}: {pod.state}"
-    return Obstacle(State.STARTING, workload, text, pod, events_of=pod.metadata["uid"])
+    text = f"{title}: {state_of(pod)}"
+    return Obstacle(State.STARTING, workload, text, pod, events_of=pod.uid)
 
 
-def _holds_rollout(workload: Workload, pod: PodStatus) -> bool:
+def _holds_rollout(workload: Workload, pod: Pod) -> bool:
     return not (pod.is_terminating and workload.kind == "Deployment")
 
 
 def _remaining_pods(workload: Workload, pods: Pods, *, is_stuck: bool) -> Iterator[Obstacle]:
     """Yield the pods that the controller has yet to replace or create."""
-    old_pods = [pod for pod in pods.outdated if not (pod.is_terminating or pod.has_ended)]
+    old_pods = [pod for pod in pods.outdated if not (pod.is_terminating or pod.is_finished)]
     for pod in old_pods:
         text = f"{_title(pod)}: not replaced yet"
         if workload.strategy in _MANUAL_STRATEGIES:
@@ -107,16 +121,17 @@ def _missing_agents(workload: Workload, pods: Pods, nodes: Nodes) -> Iterator[Ob
 
 def _unconfirmed_agents(workload: Workload, pods: Pods, nodes: Nodes) -> Iterator[Obstacle]:
     """If an agent cuts off its node, both stay Ready for most of a minute. Await a heartbeat."""
-    agents = [pod for pod in pods.current if pod.is_ready and not nodes.is_down(pod.node)]
-    agents = [pod for pod in agents if pod.node not in nodes.skipped]
+    agents = [pod for pod in pods.current if pod.is_ready and not nodes.is_down(pod.node_name)]
+    agents = [pod for pod in agents if pod.node_name not in nodes.skipped]
     if not agents:
         return
-    due = max(pod.ready_at for pod in agents) + HEARTBEAT_INTERVAL
+    due = max(pod.readiness_changed_at for pod in agents) + HEARTBEAT_INTERVAL
     for pod in agents:
-        if nodes.heartbeats.get(pod.node, due) < due:
+        if nodes.heartbeats.get(pod.node_name, due) < due:
             text = f"{_title(pod)}: the node has not reported since the change"
             yield Obstacle(State.STARTING, workload, text, pod)
 
 
-def _title(pod: PodStatus) -> str:
-    return f"pod {pod.name} on {pod.node}" if pod.node else f"pod {pod.name}"
+def _title(pod: Pod) -> str:
+    node = target_node(pod)
+    return f"pod {pod.name} on {node}" if node else f"pod {pod.name}"

@@ -7,7 +7,16 @@ from math import inf
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.pod_status import RECOVERY_TIME, headline
+from oxide_components.clients.kubernetes.pod_status import (
+    RECOVERY_TIME,
+    headline,
+    target_node,
+)
+from oxide_components.clients.kubernetes.workload_pods import (
+    current_template,
+    last_warning,
+    pods_of,
+)
 from oxide_components.clients.kubernetes.workloads import Workload
 from oxide_components.common.process.progress import wait_until
 from oxide_components.errors import OxideError, listed
@@ -79,7 +88,7 @@ class RolloutWait:
 
     def _poll(self) -> None:
         nodes = self.read_nodes()
-        reloaded = (workload.reloaded(self.api) for workload in self.workloads)
+        reloaded = (self.api.get(type(old), old.name, old.namespace) for old in self.workloads)
         self.workloads = list(filter(None, reloaded))
         remaining = []
         working = 0
@@ -88,9 +97,9 @@ class RolloutWait:
                 text = f"kube-controller-manager has not seen the change of {workload}"
                 remaining.append(Obstacle(State.QUEUED, workload, text))
                 continue
-            template = workload.template(self.api)
+            template = current_template(self.api, workload)
             if workload.version != self.seen.get(workload.uid) or not template.is_numbered:
-                pods = workload.pods(self.api, template, nodes.registered)
+                pods = pods_of(self.api, workload, template, nodes.registered)
                 working += pods.working
                 own = _in_order(obstacles(workload, pods, nodes))
                 # One request for events is enough, because the pods of a workload are alike.
@@ -102,7 +111,7 @@ class RolloutWait:
 
     def _explained(self, obstacle: Obstacle) -> Obstacle:
         uid = obstacle.events_of
-        if uid and (warning := obstacle.workload.last_warning(self.api, uid)):
+        if uid and (warning := last_warning(self.api, obstacle.workload.namespace, uid)):
             text = f"{obstacle.text} ({warning})"
             return replace(obstacle, state=State.FAILING, text=text, cause=warning)
         return obstacle
@@ -125,4 +134,6 @@ class RolloutWait:
 
 def _in_order(remaining: Sequence[Obstacle]) -> list[Obstacle]:
     """Put causes first. Other pods cannot be scheduled while a pod that serves nodes fails."""
-    return sorted(remaining, key=lambda entry: (entry.state, not (entry.pod and entry.pod.node)))
+    return sorted(
+        remaining, key=lambda entry: (entry.state, not (entry.pod and target_node(entry.pod)))
+    )

@@ -7,9 +7,11 @@ from itertools import pairwise
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
-from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason, ready_condition
+from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.resources import specs_by_id
 from oxide_components.clients.talos.startup import startup_obstacle
 from oxide_components.clients.talos.talosctl import Talosctl, ask
 from oxide_components.common.facts.nodes import Endpoint
@@ -110,19 +112,17 @@ class Health:
         """Check that a control plane's static pods exist, are ready and run the current config."""
         node = self._control_planes[name]
         listing = ask(self._talosctl, node, "get", "staticpods", "-o", "yaml", timeout=30)
-        for document in go_yaml.load_all(listing):
-            component = document["metadata"]["id"]
+        for component, manifest in specs_by_id(go_yaml.load_all(listing)).items():
             if component not in COMPONENTS:
                 continue
             pod = self._api.pod("kube-system", f"{component}-{name}")
             if pod is None:
                 return f"{component} is not up"
-            carried = pod["metadata"].get("annotations") or {}
-            wanted = document["spec"].get("metadata", {}).get("annotations") or {}
+            wanted = Pod(manifest).annotations
             marks = [mark for mark in wanted if mark.startswith(_TALOS_MARKS)]
-            if any(wanted[mark] != carried.get(mark) for mark in marks):
+            if any(wanted[mark] != pod.annotations.get(mark) for mark in marks):
                 return f"{component} has not restarted yet"
-            if ready_condition(pod).get("status") != "True":
+            if not pod.has_condition("Ready"):
                 return f"{component} is not ready"
         return None
 

@@ -14,6 +14,7 @@ from collections.abc import Collection
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.kinds import ConfigMap
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
@@ -24,7 +25,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.rotation import ANNOTATION, Stage
 from oxide_components.errors import listed
 
-CONFIG_MAPS: Final = "/api/v1/namespaces/kube-system/configmaps"
+CONFIG_MAPS: Final = ConfigMap.collection("kube-system")
 _NAME: Final = "oxide-ca-rotation"
 
 
@@ -45,8 +46,8 @@ def is_finished(api: KubernetesApi, stage: Stage) -> bool:
 
     The step also counts as finished if the ConfigMap names a later step of the same rotation.
     """
-    note = api.call("GET", f"{CONFIG_MAPS}/{_NAME}") or {}
-    finished = Stage.parse((note.get("data") or {}).get("finished"))
+    note = api.get(ConfigMap, _NAME, "kube-system")
+    finished = Stage.parse(note.data.get("finished") if note else None)
     return finished.generation == stage.generation and finished >= stage
 
 
@@ -111,4 +112,4 @@ def unregistered_reason(
 
 
 def _stage_of(node: KubeNode) -> Stage:
-    return Stage.parse((node.raw["metadata"].get("annotations") or {}).get(ANNOTATION))
+    return Stage.parse(node.annotations.get(ANNOTATION))

@@ -8,9 +8,9 @@ Problems that are likely causes are listed before their consequences.
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.kinds import PodDisruptionBudget
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.workloads import RELEASE, Component
@@ -219,13 +219,10 @@ def _certificates(survey: Survey) -> Iterator[Finding]:
 def _budgets(survey: Survey) -> Iterator[Finding]:
     """Yield a finding for each PodDisruptionBudget that would block a drain."""
     for budget in survey.budgets or ():
-        status = budget.get("status") or {}
-        metadata = budget["metadata"]
-        if not status.get("expectedPods") or status.get("disruptionsAllowed"):
+        if not budget.blocks_evictions:
             continue
-        subject = f"PDB {qualified_name(budget)}"
-        healthy = status.get("currentHealthy", 0)
-        if healthy >= status["expectedPods"] and _is_of_operator(metadata):
+        subject = f"PDB {budget.qualified_name}"
+        if budget.healthy_pods >= budget.expected_pods and _is_of_operator(budget):
             problem = (
                 "allows no eviction, so a drain waits until the operator that manages these pods "
                 "has moved them"
@@ -235,23 +232,23 @@ def _budgets(survey: Survey) -> Iterator[Finding]:
         else:
             yield Finding(
                 subject,
-                f"allows no eviction: it needs {status.get('desiredHealthy', 0)} healthy pods and "
-                f"has {healthy}, so no node with these pods can be drained",
+                f"allows no eviction: it needs {budget.required_pods} healthy pods and "
+                f"has {budget.healthy_pods}, so no node with these pods can be drained",
                 "add a replica, fix the unhealthy pods, or change the PodDisruptionBudget",
             )
 
 
-def _is_of_operator(metadata: Mapping[str, Any]) -> bool:
+def _is_of_operator(budget: PodDisruptionBudget) -> bool:
     """
-    Return whether a Kubernetes operator manages the PodDisruptionBudget with this metadata.
+    Return whether a Kubernetes operator manages the PodDisruptionBudget.
 
     Database operators protect their primary pod with a PDB that allows no eviction. Such a PDB does
     not block a drain for long, because the operator switches to a replica when the primary's node
     is cordoned.
     """
-    labels = (metadata.get("labels") or {}).items()
+    labels = budget.labels.items()
     is_known = any({(key, None), (key, value)} & _OPERATOR_LABELS for key, value in labels)
-    return is_known or bool(metadata.get("ownerReferences"))
+    return is_known or bool(budget.owners)
 
 
 def _conditions(survey: Survey) -> Iterator[Finding]:

@@ -17,6 +17,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import incomplete_releases
+from oxide_components.clients.kubernetes.kinds import PodDisruptionBudget
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos import etcd
@@ -48,7 +49,6 @@ STARTING_TIMEOUT: Final = 90.0
 """Seconds that `oxide status` and `diagnose` wait for pods that are starting."""
 
 _POLL_INTERVAL: Final = 2.0
-_BUDGETS: Final = "/apis/policy/v1/poddisruptionbudgets"
 
 
 class Topic(StrEnum):
@@ -96,7 +96,7 @@ class Survey:
         self.incomplete_releases: dict[str, str] | None = None
         self.uncertified: list[str] | None = None
         """The nodes whose kubelets are waiting for a serving certificate."""
-        self.budgets: list[dict[str, Any]] | None = None
+        self.budgets: list[PodDisruptionBudget] | None = None
         self.backups: Backups | None = None
         self.unmet_conditions: list[str] | None = None
         self.verify_leftovers: list[str] = []
@@ -169,16 +169,13 @@ class Survey:
             while self._lacks_pods() and time.monotonic() < deadline and is_settling(api):
                 time.sleep(_POLL_INTERVAL)
                 self.components = [*components_of(self.cluster, api)]
-                self.budgets = api.items(_BUDGETS)
+                self.budgets = api.all(PodDisruptionBudget)
 
     def _lacks_pods(self) -> bool:
         if any(component.ready < component.desired for component in self.components or ()):
             return True
-        statuses = [budget.get("status") or {} for budget in self.budgets or ()]
-        blocking = [status for status in statuses if not status.get("disruptionsAllowed")]
-        return any(
-            status.get("currentHealthy", 0) < status.get("expectedPods", 0) for status in blocking
-        )
+        blocking = (budget for budget in self.budgets or () if budget.blocks_evictions)
+        return any(budget.healthy_pods < budget.expected_pods for budget in blocking)
 
     def _look(self) -> None:
         talosconfig = self.cluster.outputs["talosconfig"]
@@ -297,7 +294,7 @@ class Survey:
         self.components = self._try(Topic.COMPONENTS, lambda: [*components_of(self.cluster, api)])
 
     def _ask_workloads(self, api: KubernetesApi) -> None:
-        self.budgets = self._try(Topic.BUDGETS, lambda: api.items(_BUDGETS))
+        self.budgets = self._try(Topic.BUDGETS, lambda: api.all(PodDisruptionBudget))
         self.backups = self._try(Topic.BACKUPS, lambda: backups_of(api))
         left = self._try(Topic.COMPONENTS, lambda: verify_leftovers.in_kubernetes(api))
         self.verify_leftovers.extend(left or ())

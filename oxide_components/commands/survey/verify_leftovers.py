@@ -7,7 +7,9 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.api import HetznerObject
-from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.kinds import Namespace
+from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.verify_objects import NAME, is_test_balancer, is_test_volume
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
@@ -18,8 +20,6 @@ LABEL: Final = "oxide/verify"
 NAMESPACE_PATH: Final = f"/api/v1/namespaces/{NAME}"
 TIMEOUT: Final = 180.0
 
-_VOLUMES: Final = "/api/v1/persistentvolumes"
-
 
 def network_id(cluster: RecordedCluster) -> str:
     """Return the ID of the cluster's network, or "" if another stack owns the cluster."""
@@ -28,8 +28,8 @@ def network_id(cluster: RecordedCluster) -> str:
 
 def in_kubernetes(api: KubernetesApi) -> list[str]:
     """Name the namespace of a run, if it exists. A namespace without the label is a user's."""
-    metadata = (api.call("GET", NAMESPACE_PATH) or {}).get("metadata", {})
-    return [f"namespace {NAME}"] if LABEL in metadata.get("labels", {}) else []
+    namespace = api.get(Namespace, NAME)
+    return [f"namespace {NAME}"] if namespace and LABEL in namespace.labels else []
 
 
 def at_hetzner(cluster: RecordedCluster, client: Client) -> list[str]:
@@ -68,14 +68,11 @@ def remove(cluster: RecordedCluster, api: KubernetesApi) -> None:
 def _release_volumes(api: KubernetesApi) -> list[str]:
     """Name the PersistentVolumes of the PVC, and override a StorageClass that retains them."""
     names = []
-    for volume in api.items(_VOLUMES):
-        claim = volume["spec"].get("claimRef") or {}
-        name = volume["metadata"]["name"]
-        if claim.get("namespace") == claim.get("name") == NAME:
-            names.append(f"PersistentVolume {name}")
-            if volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete":
-                patch = {"spec": {"persistentVolumeReclaimPolicy": "Delete"}}
-                api.call("PATCH", f"{_VOLUMES}/{name}", patch, MERGE_PATCH)
+    for volume in api.all(PersistentVolume):
+        if volume.claim and volume.claim.qualified_name == f"{NAME}/{NAME}":
+            names.append(f"PersistentVolume {volume.name}")
+            if volume.reclaim_policy != "Delete":
+                api.patch(volume, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
     return names
 
 

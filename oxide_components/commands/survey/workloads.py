@@ -1,20 +1,21 @@
 """Query the workloads of Cilium and the add-ons, kubelet certificates and scheduled backups."""
 
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory
-from oxide_components.clients.kubernetes.objects import ready_condition
+from oxide_components.clients.kubernetes.kinds import CertificateSigningRequest, CronJob, Job
+from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.release_objects import (
-    WORKLOADS,
     ReleaseObject,
     looked_up,
-    ready_pods,
     release_objects,
 )
+from oxide_components.clients.kubernetes.workloads import Workload
 from oxide_components.commands.output.streams import publishable
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.naming import ETCD_BACKUP
@@ -67,111 +68,87 @@ def components_of(cluster: RecordedCluster, api: KubernetesApi) -> Iterator[Comp
             yield from _workloads_and_missing(api, release_objects(api, release, revision))
         else:
             yield Component(kind=RELEASE, name=release)
-    yield from _workloads_and_missing(api, looked_up(api, "", cluster.manifests))
+    manifests = [*map(KubeObject, cluster.manifests)]
+    yield from _workloads_and_missing(api, looked_up(api, "", manifests))
 
 
 def _workloads_and_missing(
     api: KubernetesApi, objects: Sequence[ReleaseObject]
 ) -> Iterator[Component]:
     for expected in objects:
-        if expected.kind in WORKLOADS or expected.live is None:
-            yield _component(api, expected.manifest, expected.live, expected.release)
+        component = Component(
+            kind=expected.manifest.kind,
+            name=expected.manifest.name,
+            namespace=expected.manifest.namespace or NAMESPACE,
+            release=expected.release,
+        )
+        if expected.live is None:
+            yield component
+        elif isinstance(workload := expected.live, Workload):
+            yield replace(
+                component,
+                exists=True,
+                ready=_ready_pods(api, component.namespace, workload),
+                desired=workload.desired,
+                version=publishable(next((entry.image_tag for entry in workload.containers), "")),
+            )
 
 
-def _component(
-    api: KubernetesApi, wanted: Mapping[str, Any], live: Mapping[str, Any] | None, release: str
-) -> Component:
-    namespace = wanted["metadata"].get("namespace") or NAMESPACE
-    ready, desired = ready_pods(live) if live else (0, 0)
-    if live and ready < desired:
-        # The workload's status is outdated while no controller manager holds the lease.
-        ready = max(ready, _count_ready_pods(api, namespace, live))
-    pod = ((live or {}).get("spec", {}).get("template") or {}).get("spec") or {}
-    image = next((container.get("image", "") for container in pod.get("containers", ())), "")
-    return Component(
-        kind=wanted["kind"],
-        name=wanted["metadata"]["name"],
-        namespace=namespace,
-        release=release,
-        exists=live is not None,
-        ready=ready,
-        desired=desired,
-        version=publishable(image.partition("@")[0].rpartition("/")[2].partition(":")[2]),
-    )
-
-
-def _count_ready_pods(api: KubernetesApi, namespace: str, workload: Mapping[str, Any]) -> int:
-    """Return 0 unless the workload selects its pods by plain labels."""
-    selector = workload["spec"].get("selector") or {}
-    if selector.keys() != {"matchLabels"}:
-        return 0
-    pods = [
-        pod
-        for pod in api.items(f"/api/v1/namespaces/{namespace}/pods")
-        if selector["matchLabels"].items() <= (pod["metadata"].get("labels") or {}).items()
-        and not pod["metadata"].get("deletionTimestamp")
-        and ready_condition(pod).get("status") == "True"
-    ]
-    return len(pods)
+def _ready_pods(api: KubernetesApi, namespace: str, workload: Workload) -> int:
+    """The workload's status is outdated while no controller manager holds the lease."""
+    has_plain_selector = workload.selector and not workload.has_selector_expressions
+    if workload.ready >= workload.desired or not has_plain_selector:
+        return workload.ready
+    pods = api.all(Pod, namespace, labels=workload.selector)
+    return max(workload.ready, sum(pod.is_ready for pod in pods))
 
 
 def is_settling(api: KubernetesApi) -> bool:
     """Return whether a system pod has just been created, started or stopped, as in an update."""
-    times = [
-        ready_condition(pod).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp")
-        for pod in api.items(f"/api/v1/namespaces/{NAMESPACE}/pods")
-    ]
+    pods = api.all(Pod, NAMESPACE)
     recently = datetime.now(UTC) - _SETTLING_TIME
-    return any(datetime.fromisoformat(time) > recently for time in times if time)
+    return any(pod.readiness_changed_at > recently for pod in pods)
 
 
 def uncertified_nodes(api: KubernetesApi) -> list[str]:
     """Return the nodes whose requests for a kubelet serving certificate have not been answered."""
-    selector = "fieldSelector=spec.signerName%3Dkubernetes.io%2Fkubelet-serving"
-    requests = api.items(f"/apis/certificates.k8s.io/v1/certificatesigningrequests?{selector}")
-    waiting: dict[str, str] = {}
-    by_age = sorted(requests, key=lambda request: str(request["metadata"]["creationTimestamp"]))
-    for request in by_age:
-        node = request["spec"].get("username", "").removeprefix("system:node:")
-        if (request.get("status") or {}).get("certificate"):
+    signer = "spec.signerName=kubernetes.io/kubelet-serving"
+    requests = api.all(CertificateSigningRequest, fields=signer)
+    waiting: dict[str, datetime] = {}
+    for request in sorted(requests, key=lambda request: request.created_at):
+        node = request.username.removeprefix("system:node:")
+        if request.is_issued:
             waiting.pop(node, None)
         else:
-            waiting.setdefault(node, request["metadata"]["creationTimestamp"])
+            waiting.setdefault(node, request.created_at)
     overdue = datetime.now(UTC) - _APPROVAL_TIME
-    return sorted(
-        node for node, since in waiting.items() if datetime.fromisoformat(since) < overdue
-    )
+    return sorted(node for node, since in waiting.items() if since < overdue)
 
 
 def backups_of(api: KubernetesApi) -> Backups | None:
     """Return the status of the etcd backup CronJob, or None if there is no such CronJob."""
-    batch = f"/apis/batch/v1/namespaces/{NAMESPACE}"
-    label = f"?labelSelector=app.kubernetes.io%2Fname%3D{ETCD_BACKUP}"
-    schedules = api.items(f"{batch}/cronjobs{label}")
+    label = f"app.kubernetes.io/name={ETCD_BACKUP}"
+    schedules = api.all(CronJob, NAMESPACE, labels=label)
     if not schedules:
         return None
-    pods = api.items(f"/api/v1/namespaces/{NAMESPACE}/pods{label}")
+    pods = api.all(Pod, NAMESPACE, labels=label)
     return Backups(
-        last_success=(schedules[0].get("status") or {}).get("lastSuccessfulTime"),
-        is_suspended=bool(schedules[0]["spec"].get("suspend")),
-        failure=_failure(api.items(f"{batch}/jobs{label}"), pods),
+        last_success=schedules[0].last_success or None,
+        is_suspended=schedules[0].is_suspended,
+        failure=_failure(api.all(Job, NAMESPACE, labels=label), pods),
     )
 
 
-def _failure(jobs: Sequence[Mapping[str, Any]], pods: Sequence[Mapping[str, Any]]) -> str:
+def _failure(jobs: Sequence[Job], pods: Sequence[Pod]) -> str:
     """Return the last job's error in one line, or an empty string if it did not fail."""
-    last = max(jobs, key=lambda job: str(job["metadata"]["creationTimestamp"]), default=None)
-    if last is None or last["status"].get("succeeded"):
-        return ""
-    reasons = [condition.get("message", "") for condition in last["status"].get("conditions", ())]
+    last = max(jobs, key=lambda job: job.created_at, default=None)
     # The Job's conditions also count as a sign of failure, because a Job that exceeded its deadline
     # has no failed pod left.
-    if not last["status"].get("failed") and not reasons:
+    if last is None or last.has_succeeded or not (last.has_failed_pod or last.conditions):
         return ""
-    for pod in pods:
-        owners = [owner["name"] for owner in pod["metadata"].get("ownerReferences", ())]
-        if last["metadata"]["name"] in owners:
-            for container in pod["status"].get("containerStatuses", ()):
-                reasons.append(container["state"].get("terminated", {}).get("message", ""))
+    own = (pod for pod in pods if any(owner.name == last.name for owner in pod.owners))
+    containers = [*pod.container_statuses for pod in own]
+    reasons = [condition.message for condition in last.conditions]
+    reasons += [container.terminated.message for container in containers if container.terminated]
     known = [reason.strip() for reason in reasons if reason.strip()]
-    return str(known[-1].splitlines()[-1]) if known else "the cause is unknown"
+    return known[-1].splitlines()[-1] if known else "the cause is unknown"

@@ -1,8 +1,7 @@
 """Check that the newest scheduled etcd backup is recent, complete and from the current CA."""
 
-import base64
 import mmap
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -10,6 +9,7 @@ from typing import Any, Final
 from oxide_components.clients.age import WrongKeyError, decrypt
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE
+from oxide_components.clients.kubernetes.kinds import CronJob, Secret
 from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.cluster.backups import object_storage
 from oxide_components.cluster.backups.schedule import last_due
@@ -40,7 +40,7 @@ def backup_results(
     cluster: RecordedCluster, api: KubernetesApi, keys: Sequence[Any]
 ) -> list[Result]:
     """Return the results of both checks. The backup is downloaded only if there are `keys`."""
-    job = api.call("GET", f"/apis/batch/v1/namespaces/{NAMESPACE}/cronjobs/{ETCD_BACKUP}")
+    job = api.get(CronJob, ETCD_BACKUP, NAMESPACE)
     if job is None and not cluster.inputs("kubernetes:batch/v1:CronJob"):
         return [skipped(check, "backup.schedule is not set") for check in CHECKS]
     if job is None:
@@ -50,11 +50,11 @@ def backup_results(
         newest = newest_scheduled(bucket, cluster.name)
     except OxideError as error:
         return _both(unchecked("backups", str(error), _BUCKET))
-    if (schedule := cron_schedule(job["spec"]["schedule"])) is None:
+    if (schedule := cron_schedule(job.schedule)) is None:
         return _both(Finding("backups", "the schedule was edited", "run `pulumi up --refresh`"))
     due = last_due(schedule, datetime.now(UTC) - _GRACE)
     if newest is None:
-        if due is None or due < datetime.fromisoformat(job["metadata"]["creationTimestamp"]):
+        if due is None or due < job.created_at:
             return [skipped(check, "the first backup is not due yet") for check in CHECKS]
         problem = f"the bucket has no scheduled backup, although one was due at {_shown(due)}"
         return _both(Finding("backups", problem, _NEW_BACKUP))
@@ -75,20 +75,18 @@ def _shown(time: datetime) -> str:
     return f"{time:%Y-%m-%d %H:%M} UTC"
 
 
-def _bucket(api: KubernetesApi, job: Mapping[str, Any]) -> Bucket:
+def _bucket(api: KubernetesApi, job: CronJob) -> Bucket:
     """Return the bucket to which the CronJob really writes."""
-    container = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]
-    name = container["envFrom"][0]["secretRef"]["name"]
-    secret = api.call("GET", f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}") or {}
-    keys = {key: base64.b64decode(value).decode() for key, value in secret.get("data", {}).items()}
-    values = {variable["name"]: variable.get("value", "") for variable in container["env"]}
+    container = job.containers[0]
+    secret = api.get(Secret, container.environment_secrets[0], NAMESPACE) or Secret({})
+    values = container.environment
     return Bucket(
         endpoint=values["CUSTOM_S3_ENDPOINT"],
         name=values["BUCKET"],
         region=values["AWS_REGION"],
         prefix=values["S3_PREFIX"],
-        access_key=keys.get("AWS_ACCESS_KEY_ID", ""),
-        secret_key=keys.get("AWS_SECRET_ACCESS_KEY", ""),
+        access_key=secret.value("AWS_ACCESS_KEY_ID").decode(),
+        secret_key=secret.value("AWS_SECRET_ACCESS_KEY").decode(),
         age_public_key="",
     )
 

@@ -8,25 +8,26 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.downloads import download
 from oxide_components.clients.hetzner import api as hetzner_api
-from oxide_components.clients.kubernetes.api import STORAGE_CLASSES
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.services import Service
+from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim, StorageClass
+from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.cluster.hetzner.verify_objects import NAME, balancer_name
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.survey.verify_leftovers import NAMESPACE_PATH, network_id
+from oxide_components.commands.survey.verify_leftovers import network_id
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.process.progress import WaitTimeoutError, wait_until
 from oxide_components.errors import listed
 
 from . import scripts
 from .checks import Check, Result, judged, skipped
+from .pods import output_of
 from .servers import SERVICE_SPEC, Servers
 
 CHECKS: Final = (Check.VOLUME, Check.LOAD_BALANCER)
 TIMEOUT: Final = 180.0
 
-_DRIVER: Final = "csi.hetzner.cloud"
-_DEFAULT_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
 _SERVICE: Final = "load-balancer"
 _PAGE: Final = "see docs/troubleshooting.md, 'A PVC or load balancer is Pending'"
 
@@ -43,7 +44,7 @@ class Balancer:
         if servers.running and not self._obstacle:
             named = {BALANCER_NAME: self._name}
             spec = {**SERVICE_SPEC, "type": "LoadBalancer"}
-            self._namespace.create("services", _SERVICE, spec, annotations=named)
+            self._namespace.create(Service, _SERVICE, spec, annotations=named)
 
     def result(self) -> Result:
         if self._obstacle:
@@ -60,8 +61,7 @@ class Balancer:
                 yield Finding("load balancer", problem, step if self._address() else _PAGE)
 
     def _address(self) -> str:
-        status = self._namespace.get("services", _SERVICE)["status"]["loadBalancer"]
-        addresses = (ingress.get("ip", "") for ingress in status.get("ingress", ()))
+        addresses = self._namespace.get(Service, _SERVICE).balancer_ips
         return next((address for address in addresses if "." in address), "")
 
     def _problem(self) -> str | None:
@@ -98,18 +98,13 @@ def _unhealthy(balancer: BoundLoadBalancer | None) -> Iterator[int]:
 
 def volume(servers: Servers) -> Result:
     """Write to a volume of the default StorageClass on one node, and read it on another."""
-    classes = servers.namespace.api.items(STORAGE_CLASSES)
-    defaults = [
-        storage_class
-        for storage_class in classes
-        if storage_class["metadata"].get("annotations", {}).get(_DEFAULT_CLASS) == "true"
-    ]
-    if not defaults or any(storage_class["provisioner"] != _DRIVER for storage_class in defaults):
+    defaults = [entry for entry in servers.namespace.api.all(StorageClass) if entry.is_default]
+    if {entry.provisioner for entry in defaults} != {CSI_DRIVER}:
         return skipped(Check.VOLUME, "the default StorageClass is not one of addons.csi")
     if not servers.running:
         return judged(Check.VOLUME, "", servers.gaps)
     places = {
-        name: servers.nodes[name].labels.get(f"{_DRIVER}/location") for name in servers.running
+        name: servers.nodes[name].labels.get(f"{CSI_DRIVER}/location") for name in servers.running
     }
     if lacking := [name for name, place in places.items() if not place]:
         step = "look at its pod hcloud-csi-node: `kubectl -n kube-system get pods -o wide`"
@@ -131,16 +126,16 @@ def volume(servers: Servers) -> Result:
 def _move(servers: Servers, writer: str, reader: str) -> Iterator[Finding]:
     namespace = servers.namespace
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
-    namespace.create("persistentvolumeclaims", NAME, claim)
+    namespace.create(PersistentVolumeClaim, NAME, claim)
     for verb, node, script in (("write", writer, scripts.WRITE), ("read", reader, scripts.READ)):
         name = namespace.start(verb, node, script, claim=NAME)
         pod = namespace.wait(f"a pod to {verb} the volume", {node: name}, TIMEOUT)[node]
-        if pod.output is None:
-            is_bound = namespace.get("persistentvolumeclaims", NAME)["spec"].get("volumeName")
+        if (output := output_of(pod)) is None:
+            is_bound = namespace.get(PersistentVolumeClaim, NAME).volume_name
             reason = (not is_bound and namespace.warning(NAME)) or namespace.reason(pod)
             yield Finding(node, f"cannot {verb} a volume: {reason}", _PAGE)
             return
-        namespace.api.call("DELETE", f"{NAMESPACE_PATH}/pods/{name}")
-    if not (pod.output or "").startswith(scripts.checksum()):
+        namespace.api.call("DELETE", pod.path)
+    if not (output or "").startswith(scripts.checksum()):
         step = "do not store data in this StorageClass, and report this as a bug"
         yield Finding(reader, f"reads other data from a volume than {writer} wrote", step)

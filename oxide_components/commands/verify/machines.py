@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.resources import specs_by_id
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.clients.talos.volume_status import VolumeStatus, volumes_of
 from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
@@ -18,7 +19,7 @@ from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 
 from .checks import Check, Result, judged, skipped, unchecked
 
-_Verdicts = Iterator[Finding | None]
+type _Verdicts = Iterator[Finding | None]
 """One item for each thing that a check has looked at. None means that it is in order."""
 
 _THREADS: Final = 8
@@ -83,7 +84,7 @@ class Machine:
         with suppress(TalosError):
             is_efi = "efi" in self._talos.ask("list", "/sys/firmware").split()
             firmware = "UEFI" if is_efi else "BIOS"
-        if uuid := self._node.raw["status"].get("nodeInfo", {}).get("systemUUID"):
+        if uuid := self._node.system_uuid:
             fingerprint = hashlib.sha256(uuid.encode()).hexdigest()[:12]
         return {
             "name": self.name,
@@ -99,7 +100,7 @@ class Machine:
 
     def _get(self, *resource: str) -> dict[str, Mapping[str, Any]]:
         documents = self._talos.get(*resource, what=f"its {resource[0]}")
-        if not (specs := {document["metadata"]["id"]: document["spec"] for document in documents}):
+        if not (specs := specs_by_id(documents)):
             raise TalosError(f"talosctl get {resource[0]}: the response is empty")
         return specs
 

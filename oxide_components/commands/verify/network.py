@@ -4,6 +4,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from oxide_components.clients.kubernetes.services import Service
+from oxide_components.clients.kubernetes.workloads import Deployment
 from oxide_components.cluster.addons.metadata_policy import METADATA_ADDRESS
 from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.findings.finding import Finding
@@ -11,6 +13,7 @@ from oxide_components.common.facts.hetzner_limits import PRIVATE_NETWORK_MTU
 
 from . import scripts
 from .checks import Check, Result, Status, judged, skipped, unchecked
+from .pods import output_of
 from .scripts import Answer, Probe
 from .servers import SERVICE_SPEC, Servers
 
@@ -18,7 +21,6 @@ CHECKS: Final = (Check.POD_NETWORK, Check.DNS, Check.SERVICE, Check.EGRESS, Chec
 
 _PROBE_TIMEOUT: Final = 90.0
 _REGISTRY: Final = "registry.k8s.io"
-_COREDNS: Final = "/apis/apps/v1/namespaces/kube-system/deployments/coredns"
 _CILIUM: Final = (
     "look at the node's Cilium agent (`kubectl -n kube-system get pods -l k8s-app=cilium -o wide`) "
     "and at cluster-wide network policies"
@@ -32,8 +34,8 @@ _MTU: Final = (
 def run_checks(servers: Servers, wanted: Collection[Check]) -> list[Result]:
     """Start a client pod on each node, wait for the pods, and judge the answers that they got."""
     namespace = servers.namespace
-    namespace.create("services", NAME, SERVICE_SPEC)
-    service = namespace.get("services", NAME)["spec"]["clusterIP"]
+    namespace.create(Service, NAME, SERVICE_SPEC)
+    service = namespace.get(Service, NAME).cluster_ip
     neighbours = _neighbours(list(servers.running))
     chains = {
         node: list(_chains(servers, neighbours[node], service, wanted)) for node in neighbours
@@ -42,7 +44,7 @@ def run_checks(servers: Servers, wanted: Collection[Check]) -> list[Result]:
     answers_by_node = {}
     gaps = servers.gaps
     for node, pod in namespace.wait("the traffic", pods, _PROBE_TIMEOUT).items():
-        answers = scripts.answers(pod.output or "")
+        answers = scripts.answers(output_of(pod) or "")
         if all(chain[0].name in answers for chain in chains[node]):
             answers_by_node[node] = answers
         else:
@@ -119,11 +121,11 @@ class _Traffic:
     def _dns(self) -> Iterator[Finding]:
         if not (failures := self._failures(Check.DNS)):
             return
-        coredns = self.servers.namespace.api.call("GET", _COREDNS)
-        if coredns and not coredns["spec"]["replicas"]:
+        coredns = self.servers.namespace.api.get(Deployment, "coredns", "kube-system")
+        if coredns and not coredns.desired:
             step = "run `kubectl -n kube-system scale deployment coredns --replicas=2`"
             yield Finding("CoreDNS", "is scaled to 0, so pods cannot resolve names", step)
-        elif coredns and not coredns["status"].get("readyReplicas"):
+        elif coredns and not coredns.ready:
             step = "look at `kubectl -n kube-system describe pods -l k8s-app=kube-dns`"
             yield Finding("CoreDNS", "has no ready pod, so pods cannot resolve names", step)
         else:

@@ -2,13 +2,16 @@
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi, refusal_text
+from oxide_components.clients.kubernetes.containers import FAILED_PULLS, ContainerStatus
+from oxide_components.clients.kubernetes.kinds import Event, ServiceAccount
+from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.hetzner.verify_objects import NAME
-from oxide_components.commands.survey.verify_leftovers import LABEL, NAMESPACE_PATH
+from oxide_components.commands.survey.verify_leftovers import LABEL
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
@@ -22,43 +25,32 @@ START_TIMEOUT: Final = 90.0
 _LIFETIME: Final = 1800
 """Seconds after which the kubelet stops the pods of a run that was killed."""
 
-_PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "InvalidImageName")
+_PULL_ERRORS: Final = (*FAILED_PULLS, "InvalidImageName")
 
 
-@dataclass(frozen=True)
-class Pod:
-    """The last seen state of a pod with one container."""
+def is_serving(pod: Pod) -> bool:
+    return bool(pod.address) and _container(pod).is_running
 
-    name: str
-    status: Mapping[str, Any]
 
-    @property
-    def state(self) -> Mapping[str, Any]:
-        containers = self.status.get("containerStatuses") or [{}]
-        return containers[0].get("state") or {}
+def pull_error(pod: Pod) -> str:
+    waiting = _container(pod).waiting
+    return waiting.message or waiting.reason if waiting and waiting.reason in _PULL_ERRORS else ""
 
-    @property
-    def address(self) -> str:
-        """The pod's IP address while it runs, else an empty string."""
-        return str(self.status.get("podIP", "")) if "running" in self.state else ""
 
-    @property
-    def pull_error(self) -> str:
-        waiting = self.state.get("waiting") or {}
-        is_failed = waiting.get("reason") in _PULL_ERRORS
-        return str(waiting.get("message") or waiting["reason"]) if is_failed else ""
+def output_of(pod: Pod) -> str | None:
+    """Return the termination message of a successful pod. It needs no kubelet certificate."""
+    ended = _container(pod).terminated
+    return ended.message if ended and ended.exit_code == 0 else None
 
-    @property
-    def has_ended(self) -> bool:
-        """Whether waiting longer is pointless."""
-        is_over = "terminated" in self.state or self.status.get("phase") == "Failed"
-        return is_over or bool(self.pull_error)
 
-    @property
-    def output(self) -> str | None:
-        """The termination message of a pod that has succeeded. It needs no kubelet certificate."""
-        ended = self.state.get("terminated") or {}
-        return str(ended.get("message", "")) if ended.get("exitCode") == 0 else None
+def _has_ended(pod: Pod) -> bool:
+    """Return whether waiting longer is pointless."""
+    return bool(_container(pod).terminated or pod.phase == "Failed" or pull_error(pod))
+
+
+def _container(pod: Pod) -> ContainerStatus:
+    """Each test pod has one container."""
+    return next(iter(pod.container_statuses), ContainerStatus({}))
 
 
 class Namespace:
@@ -70,15 +62,17 @@ class Namespace:
         labels = {LABEL: "true", "pod-security.kubernetes.io/enforce": "restricted"}
         self._post("/api/v1/namespaces", {"metadata": {"name": NAME, "labels": labels}})
         # Pods are rejected until this exists.
-        self.create("serviceaccounts", "default")
+        self.create(ServiceAccount, "default")
 
-    def create(self, plural: str, name: str, spec: Any = None, **metadata: Any) -> None:
+    def create(self, kind: type[KubeObject], name: str, spec: Any = None, **metadata: Any) -> None:
         body = {"metadata": {"name": name, **metadata}, **({"spec": spec} if spec else {})}
-        self._post(f"{NAMESPACE_PATH}/{plural}", body)
+        self._post(kind.collection(NAME), body)
 
-    def get(self, plural: str, name: str) -> dict[str, Any]:
-        if (resource := self.api.call("GET", f"{NAMESPACE_PATH}/{plural}/{name}")) is None:
-            raise OxideError(f"{plural}/{name} was deleted; run only one `oxide verify` at a time")
+    def get[T: KubeObject](self, kind: type[T], name: str) -> T:
+        if (resource := self.api.get(kind, name, NAME)) is None:
+            raise OxideError(
+                f"{kind.plural}/{name} was deleted; run only one `oxide verify` at a time"
+            )
         return resource
 
     def start(
@@ -113,7 +107,7 @@ class Namespace:
         }
         evictable = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "true"}
         self.create(
-            "pods", name := f"{role}-{node}", spec, labels={LABEL: role}, annotations=evictable
+            Pod, name := f"{role}-{node}", spec, labels={LABEL: role}, annotations=evictable
         )
         return name
 
@@ -125,13 +119,13 @@ class Namespace:
         is_done: Callable[[Pod], object] = lambda _: False,
     ) -> dict[str, Pod]:
         """Wait until the pods have ended or are done, and return them by node, as in `names`."""
-        pods = {node: Pod(name, {}) for node, name in names.items()}
+        unseen = {name: Pod({"metadata": {"name": name}}) for name in names.values()}
+        pods = {node: unseen[name] for node, name in names.items()}
 
         def pending() -> str | None:
-            manifests = self.api.items(f"{NAMESPACE_PATH}/pods")
-            statuses = {pod["metadata"]["name"]: pod.get("status") or {} for pod in manifests}
-            pods.update({node: Pod(name, statuses.get(name, {})) for node, name in names.items()})
-            late = [node for node, pod in pods.items() if not (pod.has_ended or is_done(pod))]
+            by_name = unseen | {pod.name: pod for pod in self.api.all(Pod, NAME)}
+            pods.update({node: by_name[name] for node, name in names.items()})
+            late = [node for node, pod in pods.items() if not (_has_ended(pod) or is_done(pod))]
             return listed(late) or None
 
         with suppress(WaitTimeoutError):
@@ -140,21 +134,20 @@ class Namespace:
 
     def reason(self, pod: Pod) -> str:
         """Explain in one line why a pod has not done its work."""
-        if ended := pod.state.get("terminated"):
-            last = (ended.get("message") or "").strip().rpartition("\n")[2]
-            return f"exit code {ended.get('exitCode')}: {last or ended.get('reason')}"
-        known = pod.pull_error or pod.status.get("message") or self.warning(pod.name)
-        return str(known or f"it is {pod.status.get('phase', 'gone')}")
+        if ended := _container(pod).terminated:
+            last = ended.message.strip().rpartition("\n")[2]
+            return f"exit code {ended.exit_code}: {last or ended.reason}"
+        known = pull_error(pod) or pod.message or self.warning(pod.name)
+        return known or f"it is {pod.phase or 'gone'}"
 
     def warning(self, name: str) -> str:
         """Return the last warning event of an object, or an empty string."""
-        selector = f"fieldSelector=type%3DWarning,involvedObject.name%3D{name}"
-        events = self.api.items(f"{NAMESPACE_PATH}/events?{selector}")
-        last = max(events, key=lambda event: event["metadata"]["creationTimestamp"], default={})
-        return " ".join(last.get("message", "").split())
+        events = self.api.all(Event, NAME, fields=f"type=Warning,involvedObject.name={name}")
+        last = max(events, key=lambda event: event.created_at, default=None)
+        return " ".join(last.message.split()) if last else ""
 
     def _post(self, path: str, body: Mapping[str, Any]) -> None:
-        stop_if_interrupted(f"creating {body['metadata']['name']}")
+        stop_if_interrupted(f"creating {KubeObject(body).name}")
         status, answer = self.api.request("POST", path, body)
         # The client may have repeated a request that had succeeded.
         if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.CONFLICT:

@@ -6,17 +6,18 @@ from http import HTTPStatus
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, refusal_text
 from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos import blocked_address
 from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.survey.verify_leftovers import LABEL, NAMESPACE_PATH
+from oxide_components.commands.survey.verify_leftovers import LABEL
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.process.progress import comes_true
 
 from . import scripts
 from .checks import Check, Result, judged, unchecked
-from .pods import START_TIMEOUT, Namespace, Pod
+from .pods import START_TIMEOUT, Namespace, is_serving, pull_error
 
 ROLE = "server"
 SERVICE_SPEC = {"selector": {LABEL: ROLE}, "ports": [{"port": 80, "targetPort": scripts.PORT}]}
@@ -33,10 +34,10 @@ class Servers:
             for node in nodes
             if node.is_ready
         }
-        pods = namespace.wait("a pod on each node", names, START_TIMEOUT, lambda pod: pod.address)
-        self.running = {node: pod for node, pod in pods.items() if pod.address}
+        pods = namespace.wait("a pod on each node", names, START_TIMEOUT, is_serving)
+        self.running = {node: pod for node, pod in pods.items() if is_serving(pod)}
         self._failed: Mapping[str, Pod] = {
-            node: pod for node, pod in pods.items() if not pod.address
+            node: pod for node, pod in pods.items() if not is_serving(pod)
         }
 
     @property
@@ -52,13 +53,12 @@ class Servers:
 
     def logs(self) -> Result:
         with ThreadPoolExecutor(16) as threads:
-            findings = [
-                finding for of_node in threads.map(self._log, self.running) for finding in of_node
-            ]
+            findings = [*of_node for of_node in threads.map(self._log, self.running)]
         return judged(Check.LOGS, "each kubelet serves a pod's log", findings + self.gaps)
 
     def _not_started(self, cluster: RecordedCluster, name: str, pod: Pod) -> Finding:
-        if blocked_address.is_blocked(pod.pull_error):
+        error = pull_error(pod)
+        if blocked_address.is_blocked(error):
             node = self.nodes[name]
             recorded = [member.public_address for member in cluster.nodes if member.name == name]
             address = next(iter(recorded or node.addresses("ExternalIP")), "")
@@ -70,14 +70,14 @@ class Servers:
                     is_autoscaled=NODE_GROUP_LABEL in node.labels,
                 ),
             )
-        if pod.pull_error:
+        if error:
             step = "check the node's DNS and its way to the registry, or name a mirror with --image"
-            return Finding(name, f"cannot pull the image: {pod.pull_error}", step)
+            return Finding(name, f"cannot pull the image: {error}", step)
         step = "run `oxide diagnose`. If you use --image, it must name a BusyBox image"
         return Finding(name, f"does not run a pod: {self.namespace.reason(pod)}", step)
 
     def _log(self, node: str) -> list[Finding]:
-        path = f"{NAMESPACE_PATH}/pods/{self.running[node].name}/log"
+        path = f"{self.running[node].path}/log"
         error = ""
 
         def is_served() -> bool:

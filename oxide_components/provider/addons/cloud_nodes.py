@@ -5,7 +5,8 @@ from dataclasses import field
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
-from oxide_components.clients.kubernetes.pod_status import PodStatus, headline
+from oxide_components.clients.kubernetes.pod_status import cannot_pull, failure_of, headline
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.stale_nodes import (
     delete_with_pods,
     is_stale,
@@ -28,10 +29,7 @@ Seconds to wait for the cloud controller to initialize one node. The timeout is 
 controller's own pod may have to be rescheduled first.
 """
 
-_PODS = (
-    "/api/v1/namespaces/kube-system/pods"
-    "?labelSelector=app.kubernetes.io%2Fname%3Dhcloud-cloud-controller-manager"
-)
+_CONTROLLER = "app.kubernetes.io/name=hcloud-cloud-controller-manager"
 
 # Not `kubectl logs`: it fails while a kubelet waits for a signed serving certificate.
 _READ_ITS_LOG = (
@@ -107,7 +105,7 @@ def _initialize_all(props: CloudNodesProps, with_new_server: Set[str]) -> None:
             # The preview has announced no change of this node, so leave its pods running.
             fix = stale_node_fix(name, props.addresses[name])
             log_warning(props.urn, f"{name} has the provider ID of an earlier server; {fix}")
-        if node and (_tainted(node) or not node.provider_id):
+        if node and (node.has_taint(UNINITIALISED) or not node.provider_id):
             _initialize(api, node, props.urn)
 
 
@@ -128,24 +126,24 @@ def _register_again(api: KubernetesApi, props: CloudNodesProps, name: str) -> No
 
 
 def _initialize(api: KubernetesApi, node: KubeNode, urn: str | None) -> None:
-    if not _tainted(node):
+    if not node.has_taint(UNINITIALISED):
         log_info(urn, f"{node.name}: asking the cloud controller to initialize the node")
         mark = {"key": UNINITIALISED, "value": "true", "effect": "NoSchedule"}
         # Send the resourceVersion, so that a concurrent change is not overwritten.
         version = {"resourceVersion": node.resource_version}
         api.patch_node(node.name, {"metadata": version, "spec": {"taints": [*node.taints, mark]}})
-    pod: PodStatus | None = None
+    pod: Pod | None = None
 
     def reason() -> str | None:
         nonlocal pod
         if (text := _reason(api, node.name)) is None:
             return None
-        pods = (PodStatus(raw, api.now()) for raw in api.items(_PODS))
+        pods = api.all(Pod, "kube-system", labels=_CONTROLLER)
         pod = next(filter(_is_failing, pods), None)
-        return f"{text}; pod {pod.name}: {pod.failure}" if pod else text
+        return f"{text}; pod {pod.name}: {failure_of(pod)}" if pod else text
 
     def hint() -> str:
-        if pod and pod.cannot_pull:
+        if pod and cannot_pull(pod):
             return ". Correct the image or add a registry mirror, then run `pulumi up`"
         return _READ_ITS_LOG
 
@@ -156,21 +154,17 @@ def _initialize(api: KubernetesApi, node: KubeNode, urn: str | None) -> None:
         reason,
         hint=hint,
         silence=(ApiUnavailableError,),
-        headline=lambda: headline(str(pod.failure)) if pod else "",
+        headline=lambda: headline(str(failure_of(pod))) if pod else "",
     )
 
 
-def _is_failing(pod: PodStatus) -> bool:
-    return bool(pod.failure) and not (pod.is_ready or pod.has_ended or pod.is_terminating)
+def _is_failing(pod: Pod) -> bool:
+    return bool(failure_of(pod)) and not (pod.is_ready or pod.is_finished or pod.is_terminating)
 
 
 def _reason(api: KubernetesApi, name: str) -> str | None:
     if (node := api.node(name)) is None:
         return None
-    if _tainted(node):
+    if node.has_taint(UNINITIALISED):
         return f"it has the taint {UNINITIALISED}"
     return None if node.provider_id else "it has no provider id"
-
-
-def _tainted(node: KubeNode) -> bool:
-    return any(taint["key"] == UNINITIALISED for taint in node.taints)

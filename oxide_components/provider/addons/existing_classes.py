@@ -8,23 +8,20 @@ classes before Oxide installs the CSI driver, from a restored snapshot or a migr
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final
 
 import pulumi
 
 from oxide_components.clients.kubernetes.api import (
     QUICK_API_TIMEOUT,
-    STORAGE_CLASSES,
     KubernetesApi,
 )
+from oxide_components.clients.kubernetes.volumes import StorageClass
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.chart_lists import ALL_CLASSES, uses_own_passphrase
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, NO_STORAGE_CLASS, VOLUMES
-
-_IS_DEFAULT: Final = "storageclass.kubernetes.io/is-default-class"
 
 
 @record
@@ -81,7 +78,7 @@ class ExistingClassesLifeCycle(LifeCycle[ExistingClassesProps]):
     def read(self, props: ExistingClassesProps) -> ExistingClassesProps:
         """Look again, because a restore can bring back other classes."""
         with suppress(OxideError):
-            classes = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).items(STORAGE_CLASSES)
+            classes = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT).all(StorageClass)
             props = _with_policies(props, classes)
         return replace(props, kubeconfig="")
 
@@ -95,9 +92,9 @@ class ExistingClasses(Resource[ExistingClassesProps], life_cycle=ExistingClasses
 
 
 def _first_observed(props: ExistingClassesProps, api: KubernetesApi) -> ExistingClassesProps:
-    classes = api.items(STORAGE_CLASSES)
-    by_name = {entry["metadata"]["name"]: entry.get("parameters") for entry in classes}
-    parameters = by_name.get(ENCRYPTED_VOLUMES)
+    classes = api.all(StorageClass)
+    encrypted = (entry for entry in classes if entry.name == ENCRYPTED_VOLUMES)
+    parameters = next((entry.parameters for entry in encrypted if entry.parameters), None)
     is_own = uses_own_passphrase({"extraParameters": parameters})
     return replace(
         _with_policies(props, classes),
@@ -106,21 +103,19 @@ def _first_observed(props: ExistingClassesProps, api: KubernetesApi) -> Existing
     )
 
 
-def _default_class(classes: Sequence[Any]) -> str | None:
-    defaults = [
-        entry["metadata"]["name"]
-        for entry in classes
-        if (entry["metadata"].get("annotations") or {}).get(_IS_DEFAULT) == "true"
-    ]
+def _default_class(classes: Sequence[StorageClass]) -> str | None:
+    defaults = [entry.name for entry in classes if entry.is_default]
     if not defaults:
         return None
     own = (name for name in (ENCRYPTED_VOLUMES, VOLUMES) if name in defaults)
     return next(own, NO_STORAGE_CLASS)
 
 
-def _with_policies(props: ExistingClassesProps, classes: Sequence[Any]) -> ExistingClassesProps:
+def _with_policies(
+    props: ExistingClassesProps, classes: Sequence[StorageClass]
+) -> ExistingClassesProps:
     """Keep the record of a missing class, which `ReleaseDrift` creates again as it was."""
     policies = dict.fromkeys(props.deleting or (), "Delete")
-    policies |= {entry["metadata"]["name"]: entry["reclaimPolicy"] for entry in classes}
+    policies |= {entry.name: entry.reclaim_policy for entry in classes}
     deleting = sorted(name for name, policy in policies.items() if policy == "Delete")
     return replace(props, deleting=deleting)

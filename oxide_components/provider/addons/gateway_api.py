@@ -3,9 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.api import (
-    KubernetesApi,
-)
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.cluster.addons.definitions import missing_reason
 from oxide_components.cluster.addons.gateway_crds import (
     GatewayApiProps,
@@ -54,11 +52,10 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         api = KubernetesApi(props.kubeconfig)
         applied = []
         for definition in definitions(props.version, props.manifest, urn):
-            name = definition["metadata"]["name"]
             if reason := apply_or_keep(api, definition):
-                log_warning(urn, f"CRD {name} was not updated: {reason}")
+                log_warning(urn, f"CRD {definition.name} was not updated: {reason}")
             else:
-                applied.append(name)
+                applied.append(definition.name)
 
         def first_missing() -> str | None:
             return next(filter(None, (missing_reason(api, name) for name in applied)), None)

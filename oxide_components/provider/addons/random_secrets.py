@@ -3,7 +3,6 @@ Secrets that are generated once and kept in the Pulumi state: the passphrase of 
 volumes, and Cilium's IPsec key.
 """
 
-import base64
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
@@ -12,7 +11,9 @@ from dataclasses import replace
 import pulumi
 from hcloud.volumes import BoundVolume
 
+from oxide_components.clients.kubernetes import kinds
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.cluster.addons.addon_guard import uses_passphrase
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, read_stack_state
@@ -27,10 +28,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-
-_LOOK_UP = (
-    f"/api/v1/namespaces/kube-system/secrets?fieldSelector=metadata.name%3D{ENCRYPTION_SECRET}"
-)
 
 
 @record
@@ -67,15 +64,17 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
         snapshot.
         """
         try:
-            existing = KubernetesApi(props.kubeconfig or "").items(_LOOK_UP)
+            api = KubernetesApi(props.kubeconfig or "")
+            existing = api.all(
+                kinds.Secret, "kube-system", fields=f"metadata.name={ENCRYPTION_SECRET}"
+            )
         except ApiUnavailableError as error:
             raise OxideError(
                 "cannot check whether the cluster already has a passphrase for encrypted "
                 f"volumes: {error}. No passphrase was generated, because a new one could not "
                 "decrypt existing volumes. Run `pulumi up` again once the Kubernetes API is reachable"
             ) from None
-        data = (existing[0].get("data") or {}) if existing else {}
-        present = base64.b64decode(data.get(PASSPHRASE_KEY, "")).decode()
+        present = existing[0].value(PASSPHRASE_KEY).decode() if existing else ""
         # 32 random bytes, the size of an AES-256 key.
         return replace(props, kubeconfig=None, value=present or secrets.token_urlsafe(32))
 
@@ -122,10 +121,8 @@ def _dependent_volumes(volumes: Sequence[BoundVolume], kubeconfig: str) -> list[
 
 def _independent_volumes(kubeconfig: str) -> set[str]:
     with suppress(OxideError):
-        api = KubernetesApi(kubeconfig)
-        specs = [volume["spec"] for volume in api.items("/api/v1/persistentvolumes")]
-        others = [spec for spec in specs if "csi" in spec and not uses_passphrase(spec)]
-        return {spec["csi"]["volumeHandle"] for spec in others}
+        volumes = KubernetesApi(kubeconfig).all(PersistentVolume)
+        return {volume.volume_handle for volume in volumes if not uses_passphrase(volume)}
     return set()
 
 

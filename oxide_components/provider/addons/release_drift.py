@@ -9,12 +9,12 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import HelmHistory, Revision
+from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.clients.kubernetes.release_objects import (
     ReleaseObject,
     release_objects,
 )
 from oxide_components.cluster.addons.chart_objects import ChartObject, conflicts
-from oxide_components.cluster.addons.definitions import DEFINITIONS
 from oxide_components.cluster.addons.needed_crds import NeededCrd
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
@@ -147,7 +147,7 @@ def _new_objects(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> lis
 def _warn_of_missing(api: KubernetesApi, crds: Sequence[NeededCrd], urn: str | None) -> None:
     """Report the CRDs that are missing. Only warn, because the same program may install the CRD."""
     for crd in crds:
-        if api.call("GET", f"{DEFINITIONS}/{crd.name}") is None:
+        if api.get(CustomResourceDefinition, crd.name) is None:
             log_warning(urn, crd.warning(is_new_cluster=False))
 
 

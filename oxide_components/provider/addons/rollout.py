@@ -18,7 +18,8 @@ from oxide_components.clients.kubernetes.api import (
     ApiUnavailableError,
     KubernetesApi,
 )
-from oxide_components.clients.kubernetes.workloads import Workload, system_workloads
+from oxide_components.clients.kubernetes.workload_pods import system_workloads
+from oxide_components.clients.kubernetes.workloads import Workload
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.access import ClusterAccess

@@ -3,11 +3,11 @@
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from urllib.parse import quote
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.cluster.backups import etcd_snapshot
 from oxide_components.cluster.nodes.health import COMPONENTS
@@ -310,15 +310,11 @@ def _reached_version(
 
 def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:
     """Return the image tags of Talos' static pods by pod name. Other pods can have the label."""
-    label = quote("tier=control-plane")
     static = COMPONENTS.union(
         f"{component}-{node.name}" for component in COMPONENTS for node in nodes
     )
     return {
-        pod["metadata"]["name"]: {
-            container.get("image", "").partition("@")[0].rpartition(":")[2]
-            for container in pod.get("spec", {}).get("containers", [])
-        }
-        for pod in api.items(f"/api/v1/namespaces/kube-system/pods?labelSelector={label}")
-        if pod["metadata"]["name"] in static
+        pod.name: {container.image_tag for container in pod.containers}
+        for pod in api.all(Pod, "kube-system", labels="tier=control-plane")
+        if pod.name in static
     }

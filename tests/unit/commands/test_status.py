@@ -11,6 +11,7 @@ import yaml
 from hcloud.firewalls import FirewallRule
 
 from oxide_components.clients.hetzner.api import FIREWALL, LOAD_BALANCER
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.stock import ServerTypesProps
 from oxide_components.commands.survey.workloads import backups_of
@@ -605,7 +606,7 @@ def test_a_suspended_backup_is_named_with_the_last_good_one(demo: SurveyedCluste
     assert "- backups: the CronJob is suspended" in text
 
 
-class _Backups:
+class _Backups(KubernetesApi):
     """A cluster with backup jobs, and the last job's pod."""
 
     def __init__(self, *statuses: dict[str, Any], message: str = "") -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ApiUnavailableError
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.cluster.addons import addon_guard
 from oxide_components.cluster.addons.addon_guard import switch_off_refusals
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
@@ -31,7 +31,7 @@ def service(name: str, kind: str, **spec: str) -> dict[str, Any]:
     return {"metadata": {"name": name, "namespace": "shop"}, "spec": {"type": kind, **spec}}
 
 
-class Cluster:
+class Cluster(KubernetesApi):
     """Answers look-ups with fixed lists."""
 
     def __init__(self, lists: Mapping[str, list[dict[str, Any]]]) -> None:

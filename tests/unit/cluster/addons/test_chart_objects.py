@@ -5,7 +5,7 @@ from pulumi.output import Unknown
 
 from oxide_components import Cluster
 from oxide_components.clients.kubernetes.helm_history import owned_by
-from oxide_components.cluster.addons.definitions import DEFINITIONS
+from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
 from tests.support.certificates import kubeconfig
@@ -167,6 +167,9 @@ def test_an_existing_cluster_warns_only_if_it_lacks_the_crd(cluster, warnings):
     assert "which the cluster does not have" in warnings.pop()
 
     errors(news, news)
-    cluster.add(DEFINITIONS, {"metadata": {"name": "servicemonitors.monitoring.coreos.com"}})
+    cluster.add(
+        CustomResourceDefinition.collection(),
+        {"metadata": {"name": "servicemonitors.monitoring.coreos.com"}},
+    )
     errors(olds, news)
     assert warnings == []

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pulumi
 import pytest
 
-from oxide_components.clients.kubernetes.api import ApiUnavailableError
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.cluster.addons import definitions
 from oxide_components.errors import OxideError
 from tests.support.composed_cluster import compose
@@ -35,7 +35,10 @@ def create(monkeypatch: pytest.MonkeyPatch, no_hetzner: None) -> Callable[..., l
                 super().__init__(name, run, *options)
                 hooks[name] = run
 
-        class Api:
+        class Api(KubernetesApi):
+            def __init__(self) -> None:
+                pass
+
             def call(self, _method: str, path: str) -> Any:
                 requested_paths.append(path)
                 if isinstance(answer := next(responses), Exception):
@@ -61,7 +64,10 @@ def test_policies_wait_until_their_crd_is_established(
 
     requested_paths = create(None, ApiUnavailableError("silent"), {}, not_established, ESTABLISHED)
 
-    assert requested_paths == [f"{definitions.DEFINITIONS}/{POLICIES}"] * 5
+    assert (
+        requested_paths
+        == [f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{POLICIES}"] * 5
+    )
 
 
 def test_the_wait_for_a_missing_crd_times_out(create: Callable[..., list[str]]) -> None:

@@ -88,14 +88,14 @@ class Api(KubernetesApi):
         answers = {
             "/apis": {"groups": [_group("metrics.k8s.io"), _group("apps")]},
             "/api/v1": {"resources": [{"name": "secrets", "kind": "Secret", "namespaced": True}]},
-            "/api/v1/secrets?": {"items": [{**OBJECT, "data": {"key": "planted"}}]},
+            "/api/v1/secrets": {"items": [{**OBJECT, "data": {"key": "planted"}}]},
             "/apis/apps/v1": {
                 "resources": [
                     {**sets, "name": "statefulsets/status"},
                     {**sets, "shortNames": ["sts"]},
                 ]
             },
-            "/apis/apps/v1/statefulsets?": {"items": [self.stateful_set]},
+            "/apis/apps/v1/statefulsets": {"items": [self.stateful_set]},
             f"/apis/apps/v1/namespaces/shop/statefulsets?{selected}": {
                 "items": [self.stateful_set]
             },

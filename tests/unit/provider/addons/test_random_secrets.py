@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ApiUnavailableError
+from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.errors import OxideError
 from oxide_components.provider.addons import random_secrets
 from oxide_components.provider.addons.random_secrets import PassphraseLifeCycle
@@ -14,7 +14,7 @@ from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 PROPS = {"kubeconfig": "planted", "value": None, "urn": ""}
 
 
-class _Api:
+class _Api(KubernetesApi):
     secrets: list[dict[str, Any]] | None
 
     def __init__(self, _kubeconfig: str) -> None:

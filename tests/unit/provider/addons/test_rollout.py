@@ -416,7 +416,7 @@ def test_the_progress_begins_with_the_cause_from_an_event(cluster, monkeypatch):
     monkeypatch.setattr(progress, "log_progress", lambda _, text: progress_messages.append(text))
     cluster.workload("DaemonSet", "addon", 2)
     message = 'Error creating: pods "addon-" is forbidden: no PriorityClass with name x was found'
-    event = {"reason": "FailedCreate", "message": message, "lastTimestamp": "2026"}
+    event = {"reason": "FailedCreate", "message": message, "lastTimestamp": "2026-01-01T00:00:00Z"}
     event["involvedObject"] = {"uid": "addon"}
     cluster.add(f"{SYSTEM}/events", {"metadata": {"name": "event"}, **event})
     error_of()
