@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from typing import Final
 
+from oxide_components.cluster.storage.volumes import PAGE as VOLUMES_PAGE
 from oxide_components.errors import listed
 
 from .findings.blocked_addresses import with_blocked_addresses
@@ -19,7 +20,6 @@ from .state.recorded_cluster import recorded_cluster
 from .state.stack import PulumiCli, warn_of_unfinished_clusters
 from .survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from .terminal import print_report, spans
-from .volumes.unbound import PAGE as VOLUMES_PAGE
 
 _TONES: Final = {
     Severity.PROBLEM: Tone.HARM,

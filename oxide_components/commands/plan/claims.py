@@ -8,8 +8,8 @@ from typing import Final
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.cluster.state.preview import Preview, Step
+from oxide_components.cluster.storage.inventory import Manifest
 from oxide_components.commands.output.streams import publishable
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import OxideError
 

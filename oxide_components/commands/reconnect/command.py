@@ -8,6 +8,11 @@ from dataclasses import dataclass, field, replace
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.storage.comparison import Assumptions, Comparison, can_compare
+from oxide_components.cluster.storage.reconnect.decision import Binding
+from oxide_components.cluster.storage.reconnect.executor import Executor
+from oxide_components.cluster.storage.restore_stop import settle_restore
+from oxide_components.cluster.storage.volumes import unbound_volumes
 from oxide_components.commands.diagnose import findings_with_fixes, unattributed_lines
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
@@ -17,15 +22,10 @@ from oxide_components.commands.state.recorded_cluster import RecordedCluster, re
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.commands.terminal import print_report
-from oxide_components.commands.volumes.comparison import Assumptions, Comparison, can_compare
-from oxide_components.commands.volumes.losses import settle_restore
-from oxide_components.commands.volumes.unbound import unbound_volumes
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
 
 from .consent import agreed_bindings, check_chosen
-from .decision import Binding
-from .executor import Executor
 from .nodes import delete_orphaned_nodes, register_nodes
 from .reboots import Reboots, WorkersDownError, check_clock, check_local_data, check_talos_api
 from .report import (

@@ -2,21 +2,20 @@
 
 from typing import Final
 
-from oxide_components.commands.question import answer_to
-from oxide_components.commands.report_blocks import Line
-from oxide_components.commands.terminal import print_report
-from oxide_components.commands.volumes.bindings import binding_obstacle, is_certain
-from oxide_components.commands.volumes.comparison import Comparison
-from oxide_components.commands.volumes.unbound import (
+from oxide_components.cluster.storage.bindings import binding_obstacle, is_certain
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.reconnect.decision import Binding
+from oxide_components.cluster.storage.volumes import (
     UnboundVolume,
     saved_claim,
     unbound_volume,
     unbound_volumes,
 )
+from oxide_components.commands.question import answer_to
+from oxide_components.commands.report_blocks import Line
+from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import OxideError
-
-from .decision import Binding
 
 _HINT: Final = "A volume from after the restore lacks the earlier data. No volume is deleted."
 

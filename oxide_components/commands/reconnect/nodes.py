@@ -12,9 +12,9 @@ from oxide_components.clients.kubernetes.stale_nodes import (
     is_stale,
 )
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.survey.outdated_workers import RunningNode
-from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,

@@ -19,6 +19,7 @@ from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.bootstrap.restore_label import label_command, write_label
 from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
@@ -30,7 +31,6 @@ from oxide_components.commands.survey.outdated_workers import (
     RunningNode,
     has_booted_since,
 )
-from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import (
     WaitTimeoutError,

@@ -5,6 +5,11 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.cluster.storage.attachments import PAGE, misplacement_of
+from oxide_components.cluster.storage.bindings import has_generated_name
+from oxide_components.cluster.storage.comparison import Comparison, claim_of
+from oxide_components.cluster.storage.reconnect.decision import Binding, next_action
+from oxide_components.cluster.storage.volumes import saved_claim, unbound_volumes
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
 from oxide_components.commands.findings.mismatches.released import PAGE as RELEASED_PAGE
@@ -15,13 +20,8 @@ from oxide_components.commands.survey.outdated_workers import (
     is_refresh_due,
     last_restore_number,
 )
-from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
-from oxide_components.commands.volumes.bindings import has_generated_name
-from oxide_components.commands.volumes.comparison import Comparison, claim_of
-from oxide_components.commands.volumes.unbound import saved_claim, unbound_volumes
 from oxide_components.common.formats.paths import value_at
 
-from .decision import Binding, next_action
 from .nodes import foreign_nodes, orphaned_nodes, unregistered_nodes
 from .reboots import Rollout, skip_advice
 

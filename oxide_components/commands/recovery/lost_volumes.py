@@ -5,11 +5,11 @@ from contextlib import suppress
 from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.storage.comparison import Comparison, can_compare
+from oxide_components.cluster.storage.restore_stop import lost_volumes, unsettled_restore
 from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
-from oxide_components.commands.volumes.comparison import Comparison, can_compare
-from oxide_components.commands.volumes.losses import lost_volumes, unsettled_restore
 from oxide_components.errors import OxideError
 
 

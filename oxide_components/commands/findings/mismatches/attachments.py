@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from oxide_components.cluster.storage.attachments import PAGE, misplacement_of
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.mounts import other_user
 from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.commands.volumes.attachments import PAGE, misplacement_of
-from oxide_components.commands.volumes.comparison import Comparison
-from oxide_components.commands.volumes.mounts import other_user
 
 
 def attachment_findings(comparison: Comparison) -> Iterator[Finding]:

@@ -7,9 +7,9 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.cluster.hetzner.verify_objects import is_test_balancer
+from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.cluster.storage.lost_objects import without_service
 from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME, SERVICE_LABEL
 
 _PAGE: Final = "docs/restore.md#a-load-balancer-has-lost-its-service"

@@ -5,20 +5,17 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.hetzner.billing import Billing
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.storage.comparison import Comparison, can_compare
+from oxide_components.cluster.storage.inventory import PVS
+from oxide_components.cluster.storage.restore_stop import lost_volumes
+from oxide_components.cluster.storage.volumes import is_retained, unattributed_volumes
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.survey.deadlines import TimedApi
-from oxide_components.commands.survey.inventory import PVS
 from oxide_components.commands.survey.outdated_workers import (
     last_restore,
     outdated_workers,
     running_nodes,
-)
-from oxide_components.commands.volumes.comparison import Comparison, can_compare
-from oxide_components.commands.volumes.losses import lost_volumes
-from oxide_components.commands.volumes.unbound import (
-    is_retained,
-    unattributed_volumes,
 )
 from oxide_components.errors import OxideError
 

@@ -4,20 +4,20 @@ import shlex
 from collections.abc import Collection, Iterator
 
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.commands.survey.inventory import KubernetesInventory
-from oxide_components.commands.volumes.bindings import (
+from oxide_components.cluster.storage.bindings import (
     binding_obstacle,
     has_generated_name,
     is_certain,
 )
-from oxide_components.commands.volumes.comparison import Comparison, claim_of
-from oxide_components.commands.volumes.unbound import (
+from oxide_components.cluster.storage.comparison import Comparison, claim_of
+from oxide_components.cluster.storage.inventory import KubernetesInventory
+from oxide_components.cluster.storage.volumes import (
     PAGE,
     UnboundVolume,
     saved_claim,
     unbound_volumes,
 )
+from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.common.formats.paths import value_at
 
 

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.volumes.comparison import Comparison
 
 from .services import controlled_services, has_address
 

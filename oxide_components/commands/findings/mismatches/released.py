@@ -8,10 +8,10 @@ from typing import Final
 from oxide_components.clients.hetzner.billing import Billing
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.inventory import Manifest
+from oxide_components.cluster.storage.volumes import UnboundVolume, released_volumes
 from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.commands.survey.inventory import Manifest
-from oxide_components.commands.volumes.comparison import Comparison
-from oxide_components.commands.volumes.unbound import UnboundVolume, released_volumes
 
 PAGE: Final = "docs/storage.md#when-a-pvc-is-deleted"
 

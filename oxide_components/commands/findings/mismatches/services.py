@@ -8,9 +8,9 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.services import Service
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.inventory import Manifest
 from oxide_components.commands.findings.finding import Finding
-from oxide_components.commands.survey.inventory import Manifest
-from oxide_components.commands.volumes.comparison import Comparison
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME, SERVICE_LABEL
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import listed

@@ -15,9 +15,9 @@ from oxide_components.clients.kubernetes.api import (
     KubernetesApi,
 )
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.commands.survey.inventory import PVS
-from oxide_components.commands.volumes.comparison import Comparison
-from oxide_components.commands.volumes.unbound import EXCHANGE
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.inventory import PVS
+from oxide_components.cluster.storage.volumes import EXCHANGE
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,

@@ -8,11 +8,11 @@ from typing import Final
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.cluster.storage.lost_objects import SHORTEST_SHORTENED, labelled_claim
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
 
 from .comparison import Comparison
+from .inventory import Manifest
+from .lost_objects import SHORTEST_SHORTENED, labelled_claim
 
 _LABEL_LENGTH: Final = 63
 _ORDINAL: Final = re.compile(r"-\d+$")

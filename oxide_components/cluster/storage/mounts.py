@@ -9,10 +9,10 @@ from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.services import node_of
 from oxide_components.clients.kubernetes.stale_nodes import is_stale
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at
 
 from .comparison import Comparison, claim_of
+from .inventory import Manifest
 
 
 def other_user(comparison: Comparison, volume: BoundVolume) -> str | None:

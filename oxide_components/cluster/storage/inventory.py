@@ -23,11 +23,10 @@ from oxide_components.cluster.hetzner.project import Project
 from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.settings.schema.charts import CsiAddon
-
-from .cluster import THOROUGH_TIMEOUT
 
 Manifest = Mapping[str, Any]
 

@@ -9,17 +9,12 @@ from typing import Final
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.cluster.storage.lost_objects import (
-    is_of_cluster,
-    is_of_driver,
-    labelled_claim,
-    names_cluster,
-)
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.common.formats.quantities import gibibytes
 
 from .comparison import Comparison, claim_of
+from .inventory import Manifest
+from .lost_objects import is_of_cluster, is_of_driver, labelled_claim, names_cluster
 from .origin import claim_name, claim_spec, claim_uid
 
 PAGE: Final = "docs/restore.md#a-volume-has-lost-its-pvc"

@@ -11,10 +11,10 @@ from typing import Final
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.commands.survey.inventory import Manifest
 from oxide_components.common.formats.paths import value_at
 
 from .comparison import Comparison, claim_of
+from .inventory import Manifest
 from .mounts import other_user
 
 PAGE: Final = "docs/restore.md#a-volume-is-on-the-wrong-server"

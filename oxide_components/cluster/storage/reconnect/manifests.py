@@ -5,8 +5,8 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.scheduling import LOCATION
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
-from oxide_components.commands.survey.inventory import Manifest
-from oxide_components.commands.volumes.unbound import EXCHANGE, UnboundVolume
+from oxide_components.cluster.storage.inventory import Manifest
+from oxide_components.cluster.storage.volumes import EXCHANGE, UnboundVolume
 from oxide_components.common.formats.paths import value_at
 
 RETAIN: Final = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}

@@ -3,12 +3,12 @@
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.storage.lost_objects import lost_objects, record_settlement
 from oxide_components.commands.survey.outdated_workers import last_restore_number
 
 from .bindings import binding_obstacle
 from .comparison import Comparison
-from .unbound import UnboundVolume, unbound_volumes
+from .lost_objects import lost_objects, record_settlement
+from .volumes import UnboundVolume, unbound_volumes
 
 
 def lost_volumes(comparison: Comparison) -> list[UnboundVolume]:

@@ -8,16 +8,12 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.objects import not_ready_reason, qualified_name
 from oxide_components.clients.kubernetes.services import node_of
-from oxide_components.commands.survey.inventory import Manifest
-from oxide_components.commands.volumes.attachments import misplacement_of
-from oxide_components.commands.volumes.bindings import binding_obstacle
-from oxide_components.commands.volumes.comparison import Comparison, claim_of
-from oxide_components.commands.volumes.mounts import is_on_outdated_worker, mount_reason, other_user
-from oxide_components.commands.volumes.unbound import (
-    UnboundVolume,
-    saved_claim,
-    unbound_volume,
-)
+from oxide_components.cluster.storage.attachments import misplacement_of
+from oxide_components.cluster.storage.bindings import binding_obstacle
+from oxide_components.cluster.storage.comparison import Comparison, claim_of
+from oxide_components.cluster.storage.inventory import Manifest
+from oxide_components.cluster.storage.mounts import is_on_outdated_worker, mount_reason, other_user
+from oxide_components.cluster.storage.volumes import UnboundVolume, saved_claim, unbound_volume
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import listed
 

@@ -4,11 +4,11 @@ import re
 
 from oxide_components.clients.kubernetes.drain import has_controller
 from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.cluster.storage.lost_objects import GENERATED_SUFFIX
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import listed
 
-from .unbound import UnboundVolume
+from .lost_objects import GENERATED_SUFFIX
+from .volumes import UnboundVolume
 
 
 def binding_obstacle(unbound: UnboundVolume) -> str | None:

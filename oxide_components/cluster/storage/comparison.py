@@ -11,12 +11,6 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.survey.inventory import (
-    HetznerInventory,
-    KubernetesInventory,
-    Manifest,
-    StateInventory,
-)
 from oxide_components.commands.survey.outdated_workers import (
     Restore,
     RunningNode,
@@ -27,6 +21,8 @@ from oxide_components.commands.survey.outdated_workers import (
 )
 from oxide_components.engine.properties import load
 from oxide_components.errors import OxideError
+
+from .inventory import HetznerInventory, KubernetesInventory, Manifest, StateInventory
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,1 +1,0 @@
-"""Relates the volumes at Hetzner to the PVs and PVCs, for `diagnose` and `reconnect`."""
