@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from typing import Final
 
-from oxide_components.cluster.storage.volumes import PAGE as VOLUMES_PAGE
+from oxide_components.cluster.storage.bindings import PAGE as VOLUMES_PAGE
 from oxide_components.errors import listed
 
 from .findings.blocked_addresses import with_blocked_addresses

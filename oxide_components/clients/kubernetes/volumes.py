@@ -1,11 +1,18 @@
 """The PersistentVolume, PersistentVolumeClaim, VolumeAttachment and StorageClass."""
 
-from typing import Final
+from typing import Any, Final
 
 from .fields import flag, json_list, part, text, text_map, texts
 from .kube_object import KubeObject, Reference
 
 _STORAGE_API: Final = "/apis/storage.k8s.io/v1"
+
+_BINDING_PREFIXES: Final = (
+    "pv.kubernetes.io/",
+    "volume.kubernetes.io/",
+    "volume.beta.kubernetes.io/",
+)
+_KEPT_METADATA: Final = ("name", "namespace", "uid", "labels", "ownerReferences", "managedFields")
 
 
 class PersistentVolume(KubeObject):
@@ -14,6 +21,7 @@ class PersistentVolume(KubeObject):
     phase = text("status.phase", "Pending")
     claim = part("spec.claimRef", Reference)
     """Its PVC. The UID is empty if the volume is only reserved for a PVC of that name."""
+    claim_uid = text("spec.claimRef.uid")
     reclaim_policy = text("spec.persistentVolumeReclaimPolicy")
     storage_class = text("spec.storageClassName")
     capacity = text("spec.capacity.storage", "0")
@@ -29,6 +37,15 @@ class PersistentVolume(KubeObject):
     _host_path = text("spec.hostPath.path")
 
     @property
+    def claim_name(self) -> str:
+        """The `namespace/name` of the PVC that it is bound to or reserved for, or ""."""
+        return self.claim.qualified_name if self.claim else ""
+
+    @property
+    def is_retained(self) -> bool:
+        return self.reclaim_policy == "Retain"
+
+    @property
     def directory(self) -> str:
         """The path of a `local` or `hostPath` volume. Empty for others."""
         return self._local_path or self._host_path
@@ -42,6 +59,27 @@ class PersistentVolumeClaim(KubeObject):
     request = text("spec.resources.requests.storage", "0")
     access_modes = texts("spec.accessModes")
     volume_mode = text("spec.volumeMode")
+
+    def unbound_copy(self, storage_class: str) -> dict[str, Any]:
+        """Return what is needed to create it again for another PV, and its present UID."""
+        kept = self.raw["metadata"].items()
+        metadata = {key: value for key, value in kept if key in _KEPT_METADATA}
+        metadata["annotations"] = {
+            key: value
+            for key, value in self.annotations.items()
+            if not key.startswith(_BINDING_PREFIXES)
+        }
+        spec = {key: value for key, value in self.raw["spec"].items() if key != "volumeName"}
+        return {"metadata": metadata, "spec": {**spec, "storageClassName": storage_class}}
+
+    def metadata_patch(self) -> dict[str, Any]:
+        """Return the patch that gives its successor the same metadata."""
+        metadata = self.raw["metadata"].items()
+        return {"metadata": {key: value for key, value in metadata if key != "uid"}}
+
+    def manifest(self) -> dict[str, Any]:
+        header = {"apiVersion": "v1", "kind": self.kind}
+        return {**header, **self.metadata_patch(), "spec": self.raw["spec"]}
 
 
 class VolumeAttachment(KubeObject):

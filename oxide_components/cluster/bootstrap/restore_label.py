@@ -7,14 +7,16 @@ Unlike the state, a label also survives an update that fails or is killed after 
 
 from collections.abc import Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, Self
 
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
 from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.state.records import ApiGateRecord
 from oxide_components.common.facts.naming import LABEL_RESTORE
 from oxide_components.common.process.progress import log_warning
 from oxide_components.errors import OxideError
@@ -53,17 +55,32 @@ def last_restore(props: ApiGateProps) -> int | None:
     servers = []
     with suppress(OxideError):
         servers = Project.for_preview(props.run, props.cluster_name).servers()
-    return restore_number(servers, props.restores, props.refreshed_restores)
+    return RecordedRestores.of(props).last(servers)
 
 
-def restore_number(servers: Iterable[BoundServer], *recorded: int | None) -> int | None:
-    """
-    Return the number of the last restore, or None if none is known.
+@dataclass(frozen=True, kw_only=True)
+class RecordedRestores:
+    """The numbers of restores in the state of `ApiGate`."""
 
-    The state's numbers outlast the servers. A label overrides them, so that it can be corrected.
-    """
-    numbers = restore_numbers(servers) or [int(number) for number in recorded if number]
-    return max(numbers, default=None)
+    counted: int | None = None
+    refreshed: int | None = None
+
+    @classmethod
+    def of(cls, gate: ApiGateProps | ApiGateRecord | None) -> Self:
+        return cls(counted=gate.restores, refreshed=gate.refreshed_restores) if gate else cls()
+
+    def last(self, servers: Iterable[BoundServer]) -> int | None:
+        """
+        Return the number of the last restore, or None if none is known.
+
+        The state's numbers outlast the servers. A label overrides them, so it can be corrected.
+        """
+        recorded = [int(number) for number in (self.counted, self.refreshed) if number]
+        return max(restore_numbers(servers) or recorded, default=None)
+
+    def is_refresh_due(self, servers: Iterable[BoundServer]) -> bool:
+        """Return whether etcd was restored since the last refresh."""
+        return self.last(servers) != self.refreshed
 
 
 def restore_numbers(servers: Iterable[BoundServer]) -> list[int]:

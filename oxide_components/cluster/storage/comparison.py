@@ -1,28 +1,26 @@
-"""The data that `oxide diagnose` and `oxide reconnect` compare."""
+"""
+The comparison of Kubernetes with Hetzner, which the provider, the program and the command share.
 
-from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+`volumes` concludes from it what has become of each volume, and `balancers` of each load balancer.
+"""
+
+from collections.abc import Collection
+from copy import copy
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Self
 
-from hcloud.servers import BoundServer
-from hcloud.volumes import BoundVolume
-
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.hetzner.cluster_network import ClusterNetwork
-from oxide_components.commands.state.recorded_cluster import RecordedCluster
-from oxide_components.commands.survey.outdated_workers import (
-    Restore,
-    RunningNode,
-    is_refresh_due,
-    last_restore,
-    outdated_workers,
-    running_nodes,
-)
-from oxide_components.engine.properties import load
+from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.cluster.bootstrap.restore_label import RecordedRestores
+from oxide_components.cluster.hetzner.project import Project
 from oxide_components.errors import OxideError
 
-from .inventory import HetznerInventory, KubernetesInventory, Manifest, StateInventory
+from .inventory import HetznerInventory, KubernetesInventory, StateInventory
+from .labels import OwnerLabels
+from .origin import Origins
+from .second_look import SecondLook
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -32,124 +30,102 @@ class Assumptions:
     wanted_volumes: Collection[str] = ()
     """The IDs of the volumes that their PVCs should get."""
     is_restored: bool = False
+    former_owners: Collection[OwnerLabels] = ()
+    """The clusters whose volumes count as this one's, because they are about to be relabelled."""
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(kw_only=True)
 class Comparison:
-    cluster: RecordedCluster
-    network: ClusterNetwork
-    state: StateInventory
     hetzner: HetznerInventory
-    kubernetes: KubernetesInventory
-    assumptions: Assumptions
-    restore: Restore | None
-    outdated_workers: Mapping[str, RunningNode]
+    listing: KubernetesInventory | None
+    """None if Kubernetes was not asked, so that the use of each volume is unknown."""
+    restores: RecordedRestores
+    state: StateInventory = field(default_factory=StateInventory)
+    assumptions: Assumptions = field(default_factory=Assumptions)
+    outdated_workers: Collection[str] = ()
     """The workers that ran, and had not booted since the restore, when Talos was asked."""
 
-    @classmethod
-    def of(
-        cls, cluster: RecordedCluster, api: KubernetesApi, assumptions: Assumptions | None = None
-    ) -> Self:
-        assumptions = assumptions or Assumptions()
-        hetzner = _hetzner_inventory(cluster)
-        restore = last_restore(cluster, hetzner.nodes, is_restored=assumptions.is_restored)
-        # Ask Talos first, so that Kubernetes' objects are the more recent.
-        outdated = {}
-        if restore:
-            registered = {node.name for node in api.list_nodes()}
-            nodes = running_nodes(cluster, hetzner.nodes, registered)
-            outdated = outdated_workers(cluster, nodes, restore)
-        return cls(
-            cluster=cluster,
-            network=load(ClusterNetwork, cluster.inputs("CloudCleanup")[0]),
-            state=StateInventory(cluster),
-            hetzner=hetzner,
-            kubernetes=KubernetesInventory(api),
-            assumptions=assumptions,
-            restore=restore,
-            outdated_workers=outdated,
-        )
+    @property
+    def kubernetes(self) -> KubernetesInventory:
+        """All objects, as they were last listed."""
+        if self.listing is None:
+            raise OxideError("the Kubernetes API does not answer")
+        return self.listing
 
-    def current(self, api: KubernetesApi) -> Self:
-        return self.with_current_hetzner().with_current_kubernetes(api)
+    @cached_property
+    def lookup(self) -> KubernetesInventory | SecondLook:
+        """Single objects. Only these are current after `looked_again`."""
+        return self.kubernetes
+
+    @cached_property
+    def origins(self) -> Origins:
+        return Origins(self.state, self.kubernetes)
+
+    def current(self) -> Self:
+        """List everything again."""
+        comparison = self.with_current_hetzner()
+        return replace(comparison, listing=KubernetesInventory(self.kubernetes.api))
 
     def with_current_hetzner(self) -> Self:
-        hetzner = _hetzner_inventory(self.cluster)
-        running = {name for name, server in hetzner.nodes.items() if server.status != "off"}
-        return replace(self, hetzner=hetzner).without_outdated(
-            self.outdated_workers.keys() - running
+        return replace(self, hetzner=self.hetzner.current())
+
+    def looked_again(self, volume_id: str) -> Self:
+        """
+        Fetch one volume again, with its PV, PVC, pods and node. Raise HetznerError if it is gone.
+
+        It can miss a new PV that somebody has written by hand, so after a question or a wait,
+        call `current` first.
+        """
+        volume = self.hetzner.reload(volume_id)
+        # Unlike `replace`, a copy keeps the cached indexes.
+        comparison = copy(self)
+        comparison.lookup = SecondLook(self.kubernetes, self.hetzner.node_of(volume))
+        return comparison
+
+    def without_state(self) -> Comparison:
+        """Return what the provider and the program see."""
+        return Comparison(
+            hetzner=self.hetzner,
+            listing=self.listing,
+            restores=self.restores,
+            assumptions=Assumptions(is_restored=self.assumptions.is_restored),
         )
 
-    def with_current_kubernetes(self, api: KubernetesApi) -> Self:
-        return replace(self, kubernetes=KubernetesInventory(api))
-
-    def without_outdated(self, names: Collection[str]) -> Self:
-        remaining = {
-            name: worker for name, worker in self.outdated_workers.items() if name not in names
-        }
-        return replace(self, outdated_workers=remaining)
-
     @cached_property
-    def running_nodes(self) -> list[RunningNode]:
-        return list(running_nodes(self.cluster, self.hetzner.nodes, self.kubernetes.nodes))
+    def owners(self) -> set[OwnerLabels]:
+        """The labels of the cluster's volumes. Without the state, its servers show the network."""
+        servers = self.hetzner.own_servers.values()
+        network_ids = {str(link.network.id) for server in servers for link in server.private_net}
+        if network := self.state.network:
+            network_ids = {network.network_id}
+        return {OwnerLabels(self.hetzner.cluster, network_id) for network_id in network_ids}
 
     @property
-    def control_planes(self) -> list[BoundServer]:
-        names = {endpoint.name for endpoint in self.cluster.control_planes}
-        return [server for name, server in sorted(self.hetzner.nodes.items()) if name in names]
-
-    @cached_property
-    def node_names(self) -> dict[int, str]:
-        """The cluster's nodes by server ID."""
-        return {server.id: name for name, server in self.hetzner.nodes.items()}
+    def last_restore(self) -> int | None:
+        return self.restores.last(self.hetzner.own_servers.values())
 
     @cached_property
     def is_after_restore(self) -> bool:
-        """Whether etcd was restored since the last refresh."""
-        return self.assumptions.is_restored or is_refresh_due(self.cluster, self.hetzner.nodes)
+        """Whether etcd was restored, and no refresh has yet found that nothing is lost."""
+        servers = self.hetzner.own_servers.values()
+        return self.assumptions.is_restored or self.restores.is_refresh_due(servers)
+
+    @property
+    def is_restore_unsettled(self) -> bool:
+        """Whether Kubernetes may still show the snapshot's past. Delete no volume then."""
+        return self.is_after_restore or bool(self.outdated_workers)
 
     @property
     def command(self) -> str:
         """The command that reconnects volumes."""
-        needs_flag = self.is_after_restore or self.outdated_workers
-        return "oxide reconnect --after-restore" if needs_flag else "oxide reconnect"
-
-    def server_of(self, volume: BoundVolume) -> BoundServer | None:
-        server_id = volume.server.id if volume.server else None
-        return self.hetzner.servers.get(server_id) if server_id else None
-
-    def is_on_a_node(self, volume: BoundVolume) -> bool:
-        return volume.server is not None and volume.server.id in self.node_names
-
-    def is_used_elsewhere(self, volume: BoundVolume) -> bool:
-        """Return whether a running server outside the cluster has the volume."""
-        server = self.server_of(volume)
-        return bool(server and server.status != "off" and server.id not in self.node_names)
-
-    def is_data_disk(self, volume: BoundVolume) -> bool:
-        """Return whether Talos may mount the volume, which Kubernetes would not report."""
-        if str(volume.id) in self.state.attached_volume_ids:
-            return True
-        server = self.server_of(volume)
-        name = self.node_names.get(server.id) if server else None
-        wanted = (node.wanted for node in self.cluster.nodes if node.name == name)
-        return any(entry and f"Volume_{volume.id}" in entry.config for entry in wanted)
+        return "oxide reconnect --after-restore" if self.is_restore_unsettled else "oxide reconnect"
 
 
-def can_compare(cluster: RecordedCluster) -> bool:
-    """Return False if the stack has no whole cluster, for example only a worker pool."""
-    return bool(cluster.inputs("CloudCleanup"))
-
-
-def claim_of(pv: Manifest) -> str:
-    """Return the `namespace/name` of the PVC that a PV is bound to or reserved for, or ""."""
-    reference = pv["spec"].get("claimRef")
-    return f"{reference.get('namespace')}/{reference.get('name')}" if reference else ""
-
-
-def _hetzner_inventory(cluster: RecordedCluster) -> HetznerInventory:
-    """With the token of another project, every server and volume would seem to be deleted."""
-    inventory = HetznerInventory(cluster)
-    if not any(str(server_id) in cluster.server_ids.values() for server_id in inventory.servers):
-        raise OxideError("the token's Hetzner project has none of the cluster's servers")
-    return inventory
+def gate_comparison(gate: ApiGateProps, api: KubernetesApi) -> Comparison:
+    """Compare in the provider or the program, which have neither the state nor the user's word."""
+    project = Project.of(gate.run, gate.cluster_name, LOOKUP_TIMEOUT)
+    return Comparison(
+        hetzner=HetznerInventory(project, gate.run.account),
+        listing=KubernetesInventory(api),
+        restores=RecordedRestores.of(gate),
+    )

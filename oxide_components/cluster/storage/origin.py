@@ -1,86 +1,104 @@
 """Finds the PVC for which Hetzner's driver has created a volume, from the volume's labels."""
 
 import re
-from collections.abc import Iterator
-from datetime import datetime
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
 from typing import Final
 
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.common.formats.paths import list_at, value_at
+from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim
+from oxide_components.clients.kubernetes.workloads import StatefulSet
 
-from .comparison import Comparison
-from .inventory import Manifest
-from .lost_objects import SHORTEST_SHORTENED, labelled_claim
+from .inventory import KubernetesInventory, StateInventory, grouped
+from .labels import as_labelled, claim_uid, labelled_claim, may_be_shortened
 
-_LABEL_LENGTH: Final = 63
 _ORDINAL: Final = re.compile(r"-\d+$")
 
+_TAIL_LENGTH: Final = 40
+"""Even a shortened label has so many characters before its ordinal."""
 
-def claim_uid(volume: BoundVolume) -> str:
-    return str(volume.labels["pv-name"]).removeprefix("pvc-")
-
-
-def claim_name(comparison: Comparison, volume: BoundVolume) -> str | None:
-    """Return the PVC's `namespace/name`, or None if the label may have only the end of the name."""
-    if name := value_at(_original_claim(comparison, volume), "metadata.name"):
-        return f"{volume.labels['pvc-namespace']}/{name}"
-    label = labelled_claim(volume)
-    if len(volume.labels["pvc-name"]) < SHORTEST_SHORTENED:
-        return label
-    ordinal = label.rpartition("-")[2]
-    names = {
-        *comparison.kubernetes.claims,
-        *map(qualified_name, comparison.state.claims.values()),
-        *(f"{stem}-{ordinal}" for stem, _ in _templates(comparison)),
-    }
-    matches = [name for name in names if _as_labelled(name) == label]
-    return matches[0] if len(matches) == 1 else None
+type _Template = tuple[str, PersistentVolumeClaim]
+"""A claim template of a StatefulSet, with the name of its PVCs before the ordinal."""
 
 
-def claim_spec(comparison: Comparison, volume: BoundVolume, claim: str) -> Manifest:
-    """Return the best evidence of the PVC's StorageClass and modes, which Hetzner does not have."""
-    claims = comparison.kubernetes.claims
-    # A PVC from before the volume may have had another StorageClass.
-    created = value_at(claims.get(claim), "metadata.creationTimestamp")
-    is_later = created and datetime.fromisoformat(created) >= volume.created
-    stem = _ORDINAL.sub("", claim)
-    templates = [template for name, template in _templates(comparison) if name == stem]
-    siblings = [entry for name, entry in claims.items() if _is_sibling(name, claim)]
-    sources = [
-        _original_claim(comparison, volume),
-        claims[claim] if is_later else None,
-        *([*templates, *siblings] if stem != claim else ()),
-    ]
-    specs = [source.get("spec") or {} for source in sources if source]
-    return next((spec for spec in specs if spec.get("storageClassName")), specs[0] if specs else {})
+class Origins:
+    """The PVCs and StatefulSets that the cluster has or had, indexed on first use."""
+
+    def __init__(self, state: StateInventory, kubernetes: KubernetesInventory) -> None:
+        self._state = state
+        self._kubernetes = kubernetes
+
+    def claim_name(self, volume: BoundVolume) -> str | None:
+        """Return the PVC's `namespace/name`, or None if the label may have only the end of it."""
+        original = self._original_claim(volume)
+        if original and original.name:
+            return f"{volume.labels['pvc-namespace']}/{original.name}"
+        label = labelled_claim(volume)
+        if not may_be_shortened(volume):
+            return label
+        start, _, ordinal = label.rpartition("-")
+        replicas = (f"{stem}-{ordinal}" for stem, _ in self._templates.get(_tail(start), ()))
+        names = {name for name in replicas if as_labelled(name) == label}
+        names.update(self._names_by_label.get(label, ()))
+        return names.pop() if len(names) == 1 else None
+
+    def model(
+        self, volume: BoundVolume, claim: str, live: PersistentVolumeClaim | None
+    ) -> PersistentVolumeClaim | None:
+        """Return the best evidence of the PVC's StorageClass and modes, which Hetzner lacks."""
+        first = None
+        for evidence in filter(None, self._evidence(volume, claim, live)):
+            if evidence.storage_class:
+                return evidence
+            first = first or evidence
+        return first
+
+    def _evidence(
+        self, volume: BoundVolume, claim: str, live: PersistentVolumeClaim | None
+    ) -> Iterator[PersistentVolumeClaim | None]:
+        yield self._original_claim(volume)
+        # A PVC from before the volume may have had another StorageClass.
+        if live and live.created_at >= volume.created:
+            yield live
+        if (stem := _stem(claim)) != claim:
+            templates = self._templates.get(_tail(stem), ())
+            yield from (template for name, template in templates if name == stem)
+            siblings = self._numbered_claims.get(stem, ())
+            yield from (sibling for sibling in siblings if sibling.qualified_name != claim)
+
+    def _original_claim(self, volume: BoundVolume) -> PersistentVolumeClaim | None:
+        uid = claim_uid(volume)
+        excerpt = self._state.at_restore.get(uid)
+        return self._state.claims.get(uid) or (PersistentVolumeClaim(excerpt) if excerpt else None)
+
+    @cached_property
+    def _names_by_label(self) -> Mapping[str, Sequence[str]]:
+        return grouped({*self._kubernetes.claims, *self._state.claim_names}, as_labelled)
+
+    @cached_property
+    def _numbered_claims(self) -> Mapping[str, Sequence[PersistentVolumeClaim]]:
+        """The PVCs that end in an ordinal, as in a StatefulSet, by their name before it."""
+        claims = self._kubernetes.claims.values()
+        numbered = (claim for claim in claims if _ORDINAL.search(claim.name))
+        return grouped(numbered, lambda claim: _stem(claim.qualified_name))
+
+    @cached_property
+    def _templates(self) -> Mapping[str, Sequence[_Template]]:
+        """By the `_tail` of their name."""
+        existing = (*self._state.stateful_sets, *self._kubernetes.stateful_sets)
+        templates = (
+            (f"{stateful_set.namespace}/{template.name}-{stateful_set.name}", template)
+            for stateful_set in (*existing, *map(StatefulSet, self._state.at_restore.values()))
+            for template in stateful_set.claim_templates
+        )
+        return grouped(templates, lambda template: _tail(template[0]))
 
 
-def _original_claim(comparison: Comparison, volume: BoundVolume) -> Manifest | None:
-    uid = claim_uid(volume)
-    return comparison.state.claims.get(uid) or comparison.state.claims_at_restore.get(uid)
+def _stem(claim: str) -> str:
+    return _ORDINAL.sub("", claim)
 
 
-def _is_sibling(name: str, claim: str) -> bool:
-    """Return whether two PVCs' names differ only in their ordinals, as in a StatefulSet."""
-    if name == claim or not _ORDINAL.search(name):
-        return False
-    return _ORDINAL.sub("", name) == _ORDINAL.sub("", claim)
-
-
-def _templates(comparison: Comparison) -> Iterator[tuple[str, Manifest]]:
-    """Yield each claim template of a StatefulSet, with the name of its PVCs before the ordinal."""
-    state = comparison.state
-    existing = (*state.stateful_sets, *comparison.kubernetes.stateful_sets)
-    for stateful_set in (*existing, *state.claims_at_restore.values()):
-        namespace = value_at(stateful_set, "metadata.namespace")
-        name = value_at(stateful_set, "metadata.name")
-        for template in list_at(stateful_set, "spec.volumeClaimTemplates"):
-            yield f"{namespace}/{value_at(template, 'metadata.name')}-{name}", template
-
-
-def _as_labelled(claim: str) -> str:
-    """Hetzner's driver keeps only the end of a long name."""
-    namespace, _, name = claim.partition("/")
-    return f"{namespace}/{name[-_LABEL_LENGTH:].lstrip('-.')}"
+def _tail(stem: str) -> str:
+    namespace, _, name = stem.partition("/")
+    return f"{namespace}/{name[-_TAIL_LENGTH:]}"

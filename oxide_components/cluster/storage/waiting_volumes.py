@@ -4,15 +4,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 
-from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.cluster.bootstrap.restore_label import last_restore, restore_time
-from oxide_components.cluster.hetzner.project import Project
-from oxide_components.common.formats.paths import value_at
 
-from .lost_objects import SHORTEST_SHORTENED, labelled_claim, unclaimed_volumes
+from .comparison import Comparison, gate_comparison
+from .labels import labelled_claim, may_be_shortened
+from .volumes import cluster_volumes
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -29,18 +28,16 @@ def waiting_volumes(props: ApiGateProps) -> list[WaitingVolume]:
     api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
     if restored_at is None or not first_ready(api, api.servers):
         return []
-    project = Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT)
-    return list(_older_than(restored_at, project, api))
+    return list(_older_than(restored_at, gate_comparison(props, api)))
 
 
-def _older_than(time: datetime, project: Project, api: KubernetesApi) -> Iterator[WaitingVolume]:
-    for volume, pv in unclaimed_volumes(project, api, project.servers()):
-        if volume.created > time:
+def _older_than(time: datetime, comparison: Comparison) -> Iterator[WaitingVolume]:
+    for entry in cluster_volumes(comparison):
+        volume, pv = entry.volume, entry.pv
+        if volume.created > time or not entry.is_for_claim or entry.is_replaced:
             continue
-        reference = value_at(pv, "spec.claimRef")
-        if reference and not reference.get("uid"):
-            claim = f"{reference.get('namespace')}/{reference.get('name')}"
-            yield WaitingVolume(id=volume.id, claim=claim, is_reserved=True)
+        if pv and pv.claim_name and not pv.claim_uid:
+            yield WaitingVolume(id=volume.id, claim=pv.claim_name, is_reserved=True)
         # `oxide reconnect` learns a longer name only from the PVC, so that has to be created.
-        elif pv is None and len(volume.labels["pvc-name"]) < SHORTEST_SHORTENED:
+        elif pv is None and not may_be_shortened(volume):
             yield WaitingVolume(id=volume.id, claim=labelled_claim(volume), is_reserved=False)

@@ -3,17 +3,18 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.cluster.state.preview import Preview, Step
-from oxide_components.cluster.storage.inventory import Manifest
 from oxide_components.commands.output.streams import publishable
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import OxideError
 
 from .other_changes import noun_of
+
+type Manifest = Mapping[str, Any]
 
 _CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
 _NAMESPACE: Final = "kubernetes:core/v1:Namespace"

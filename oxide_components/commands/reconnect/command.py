@@ -3,24 +3,26 @@
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.access import ClusterAccess
-from oxide_components.cluster.storage.comparison import Assumptions, Comparison, can_compare
+from oxide_components.cluster.storage.bindings import unbound_volumes
+from oxide_components.cluster.storage.comparison import Assumptions
 from oxide_components.cluster.storage.reconnect.decision import Binding
 from oxide_components.cluster.storage.reconnect.executor import Executor
 from oxide_components.cluster.storage.restore_stop import settle_restore
-from oxide_components.cluster.storage.volumes import unbound_volumes
 from oxide_components.commands.diagnose import findings_with_fixes, unattributed_lines
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import lasting_mismatches
+from oxide_components.commands.output.streams import allow
 from oxide_components.commands.question import confirms
 from oxide_components.commands.report_blocks import Block, Line
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
+from oxide_components.commands.survey.comparison import StackComparison, can_compare
 from oxide_components.commands.terminal import print_report
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
@@ -59,10 +61,10 @@ class Request:
 
 @dataclass(frozen=True)
 class _Result:
-    comparison: Comparison
+    comparison: StackComparison
     failures: Sequence[Finding] = ()
     """Those of nodes."""
-    unfinished: Mapping[str, str] = field(default_factory=dict)
+    unfinished: Mapping[str, str] = frozendict()
     """Why each volume still needs an action, by its ID."""
 
 
@@ -89,7 +91,7 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
             result = (
                 _await_workers(api, comparison) if request.after_restore else _Result(comparison)
             )
-        settle_restore(result.comparison, api)
+        settle_restore(result.comparison, [node.name for node in cluster.control_planes])
         return _report(pulumi, result, replaced_claims=exchanged_claims(comparison, bindings))
     except OxideError as error:
         raise OxideError(f"{error}. To resume, run `{request.command}`") from None
@@ -97,12 +99,13 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
 
 def _checked_comparison(
     cluster: RecordedCluster, api: KubernetesApi, request: Request
-) -> Comparison:
+) -> StackComparison:
     assumptions = Assumptions(wanted_volumes=request.volumes, is_restored=request.after_restore)
     if request.after_restore:
         check_talos_api(cluster)
     try:
-        comparison = Comparison.of(cluster, api, assumptions)
+        comparison = StackComparison.of(cluster, api, assumptions)
+        allow(comparison.kubernetes.nodes)
     except OxideError as error:
         raise OxideError(
             f"{error}. Nothing was changed; `oxide diagnose` shows the cause"
@@ -116,7 +119,9 @@ def _checked_comparison(
     return comparison
 
 
-def _plan(comparison: Comparison, bindings: Mapping[str, Binding], request: Request) -> list[Block]:
+def _plan(
+    comparison: StackComparison, bindings: Mapping[str, Binding], request: Request
+) -> list[Block]:
     if not request.after_restore:
         return [*volume_plan(comparison, bindings)]
     rebooted = comparison.without_outdated(comparison.outdated_workers)
@@ -134,7 +139,7 @@ def _talosctl(cluster: RecordedCluster) -> Iterator[Talosctl]:
         yield talosctl
 
 
-def _await_workers(api: KubernetesApi, comparison: Comparison) -> _Result:
+def _await_workers(api: KubernetesApi, comparison: StackComparison) -> _Result:
     """Change nothing, but do not succeed while a worker is not back from its reboot."""
     try:
         with _talosctl(comparison.cluster) as talosctl:
@@ -145,31 +150,37 @@ def _await_workers(api: KubernetesApi, comparison: Comparison) -> _Result:
 
 
 def _carry_out(
-    api: KubernetesApi, comparison: Comparison, bindings: Mapping[str, Binding], request: Request
+    api: KubernetesApi,
+    comparison: StackComparison,
+    bindings: Mapping[str, Binding],
+    request: Request,
 ) -> _Result:
     failures: list[Finding] = []
     with _talosctl(comparison.cluster) as talosctl:
         if request.after_restore:
             failures, comparison = _renew_nodes(api, talosctl, comparison, bindings)
-        unfinished = Executor(api, comparison, bindings).run()
-    current = Comparison.of(comparison.cluster, api, comparison.assumptions)
+        unfinished = Executor(comparison, bindings).run()
+    current = StackComparison.of(comparison.cluster, api, comparison.assumptions)
     return _Result(current, failures, unfinished)
 
 
 def _renew_nodes(
-    api: KubernetesApi, talosctl: Talosctl, announced: Comparison, bindings: Mapping[str, Binding]
-) -> tuple[list[Finding], Comparison]:
+    api: KubernetesApi,
+    talosctl: Talosctl,
+    announced: StackComparison,
+    bindings: Mapping[str, Binding],
+) -> tuple[list[Finding], StackComparison]:
     """Return the failures, and the comparison without the workers that have booted."""
     delete_orphaned_nodes(api, announced)
     failures = register_nodes(api, talosctl, announced)
     comparison = announced
     # Reserve each volume as early as possible: a rebooted GitOps controller creates lost PVCs.
-    Executor(api, comparison, bindings).advance()
+    Executor(comparison, bindings).advance()
     try:
         for names in Reboots(api, talosctl, announced).run():
             failures = [finding for finding in failures if finding.subject not in names]
             comparison = comparison.without_outdated(names)
-            Executor(api, comparison, bindings).advance()
+            Executor(comparison, bindings).advance()
     except WorkersDownError as error:
         failures += error.findings
     return failures, comparison

@@ -2,19 +2,17 @@
 
 from typing import Final
 
-from oxide_components.cluster.storage.bindings import binding_obstacle, is_certain
-from oxide_components.cluster.storage.comparison import Comparison
-from oxide_components.cluster.storage.reconnect.decision import Binding
-from oxide_components.cluster.storage.volumes import (
+from oxide_components.cluster.storage.bindings import (
     UnboundVolume,
     saved_claim,
     unbound_volume,
     unbound_volumes,
 )
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.reconnect.decision import Binding
 from oxide_components.commands.question import answer_to
 from oxide_components.commands.report_blocks import Line
 from oxide_components.commands.terminal import print_report
-from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import OxideError
 
 _HINT: Final = "A volume from after the restore lacks the earlier data. No volume is deleted."
@@ -28,7 +26,7 @@ def check_chosen(comparison: Comparison) -> None:
         if volume is None:
             raise OxideError(f"the project has no volume {volume_id}; see `hcloud volume list`")
         unbound = unbound_volume(comparison, volume)
-        if unbound is None and volume_id not in comparison.kubernetes.pvs:
+        if unbound is None and not comparison.kubernetes.pvs_of(volume):
             raise OxideError(
                 f"volume {volume_id} belongs to another cluster or server, or was not created for a "
                 f"PVC; see `hcloud volume describe {volume_id}`. Nothing was changed"
@@ -43,30 +41,26 @@ def check_chosen(comparison: Comparison) -> None:
 def agreed_bindings(comparison: Comparison, *, may_ask: bool) -> dict[str, Binding]:
     """Return the bindings by volume ID, at most one for each PVC."""
     bindings: dict[str, Binding] = {}
+    taken: set[str] = set()
     candidates = filter(_can_be_bound, unbound_volumes(comparison))
-    for unbound in sorted(
-        candidates, key=lambda entry: entry.id not in comparison.assumptions.wanted_volumes
-    ):
-        is_taken = any(binding.claim == unbound.claim for binding in bindings.values())
-        if is_taken or not _is_wanted(unbound, may_ask=may_ask):
+    for unbound in sorted(candidates, key=lambda entry: not entry.is_named):
+        claim = str(unbound.claim)
+        if claim in taken or not _is_wanted(unbound, may_ask=may_ask):
             continue
         if storage_class := unbound.storage_class or (_asked_class(unbound) if may_ask else None):
+            taken.add(claim)
             bindings[unbound.id] = Binding(
-                claim=str(unbound.claim),
-                storage_class=storage_class,
-                replaced_uid=value_at(unbound.live_claim, "metadata.uid")
-                if unbound.other_pv
-                else None,
+                claim=claim, storage_class=storage_class, replaced_uid=unbound.replaced_uid
             )
     return bindings
 
 
 def _can_be_bound(unbound: UnboundVolume) -> bool:
-    return not (saved_claim(unbound.pv) or unbound.awaits_claim or binding_obstacle(unbound))
+    return not (saved_claim(unbound.pv) or unbound.awaits_claim or unbound.obstacle)
 
 
 def _is_wanted(unbound: UnboundVolume, *, may_ask: bool) -> bool:
-    if is_certain(unbound) or unbound.id in unbound.comparison.assumptions.wanted_volumes:
+    if unbound.is_certain or unbound.is_named:
         return True
     if not may_ask:
         return False

@@ -12,8 +12,8 @@ from oxide_components.clients.kubernetes.stale_nodes import (
     is_stale,
 )
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
-from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.commands.findings.finding import Finding
+from oxide_components.commands.survey.comparison import StackComparison
 from oxide_components.commands.survey.outdated_workers import RunningNode
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
@@ -29,33 +29,35 @@ TIMEOUT: Final = 300.0
 _FIX: Final = "follow `oxide diagnose`, then run `oxide reconnect --after-restore` again"
 
 
-def orphaned_nodes(comparison: Comparison) -> list[str]:
+def orphaned_nodes(comparison: StackComparison) -> list[str]:
     """Name the Nodes whose server no longer exists."""
     return [
         name for name, node in comparison.kubernetes.nodes.items() if _is_orphaned(comparison, node)
     ]
 
 
-def unregistered_nodes(comparison: Comparison) -> list[RunningNode]:
+def unregistered_nodes(comparison: StackComparison) -> list[RunningNode]:
     """Return the running servers that have no Node of their own."""
     registered = comparison.kubernetes.nodes.keys() - orphaned_nodes(comparison)
     return [node for node in comparison.running_nodes if node.name not in registered]
 
 
-def foreign_nodes(comparison: Comparison) -> list[str]:
+def foreign_nodes(comparison: StackComparison) -> list[str]:
     """Name the Nodes that run on other machines than the cluster's servers."""
     others = comparison.kubernetes.nodes.keys() - comparison.hetzner.nodes.keys()
     return sorted(others - {*orphaned_nodes(comparison)})
 
 
-def delete_orphaned_nodes(api: KubernetesApi, announced: Comparison) -> None:
-    for name in sorted({*orphaned_nodes(announced)} & {*orphaned_nodes(announced.current(api))}):
+def delete_orphaned_nodes(api: KubernetesApi, announced: StackComparison) -> None:
+    for name in sorted({*orphaned_nodes(announced)} & {*orphaned_nodes(announced.current())}):
         stop_if_interrupted(f"deleting Node {name}")
         log_progress(None, f"deleting Node {name} and its pods, because its server is gone")
         delete_with_pods(api, name)
 
 
-def register_nodes(api: KubernetesApi, talosctl: Talosctl, announced: Comparison) -> list[Finding]:
+def register_nodes(
+    api: KubernetesApi, talosctl: Talosctl, announced: StackComparison
+) -> list[Finding]:
     """Restart the kubelets without a Node, which register only at startup. Return the failures."""
     failures = []
     restarted = []
@@ -86,10 +88,11 @@ def _await_nodes(api: KubernetesApi, names: Collection[str]) -> list[Finding]:
     return [Finding(name, text, _FIX) for name, text in reasons.items()]
 
 
-def _is_orphaned(comparison: Comparison, node: KubeNode) -> bool:
+def _is_orphaned(comparison: StackComparison, node: KubeNode) -> bool:
     if server := comparison.hetzner.nodes.get(node.name):
         return is_stale(node, server.id)
-    if comparison.kubernetes.has_current_lease.get(node.name):
+    heartbeat = comparison.kubernetes.heartbeat(node.name)
+    if heartbeat and comparison.kubernetes.is_recent(heartbeat):
         return False
     servers = comparison.hetzner.servers.values()
     if node.provider_id:

@@ -19,12 +19,12 @@ from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.bootstrap.restore_label import label_command, write_label
 from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.scheduling.rescheduling import Change, placement
-from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
+from oxide_components.commands.survey.comparison import StackComparison as Comparison
 from oxide_components.commands.survey.deadlines import TimedTalosctl
 from oxide_components.commands.survey.outdated_workers import (
     Restore,

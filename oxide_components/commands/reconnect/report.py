@@ -4,29 +4,22 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.cluster.storage.attachments import PAGE, misplacement_of
-from oxide_components.cluster.storage.bindings import has_generated_name
-from oxide_components.cluster.storage.comparison import Comparison, claim_of
+from oxide_components.cluster.storage.bindings import saved_claim, unbound_volumes
 from oxide_components.cluster.storage.reconnect.decision import Binding, next_action
-from oxide_components.cluster.storage.volumes import saved_claim, unbound_volumes
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
 from oxide_components.commands.findings.mismatches.released import PAGE as RELEASED_PAGE
 from oxide_components.commands.findings.mismatches.workers import PAGE as WORKERS_PAGE
 from oxide_components.commands.report_blocks import Block, Line, Table
-from oxide_components.commands.survey.outdated_workers import (
-    Restore,
-    is_refresh_due,
-    last_restore_number,
-)
-from oxide_components.common.formats.paths import value_at
+from oxide_components.commands.survey.comparison import StackComparison
+from oxide_components.commands.survey.outdated_workers import Restore
 
 from .nodes import foreign_nodes, orphaned_nodes, unregistered_nodes
 from .reboots import Rollout, skip_advice
 
 
-def volume_plan(comparison: Comparison, bindings: Mapping[str, Binding]) -> Iterator[Block]:
+def volume_plan(comparison: StackComparison, bindings: Mapping[str, Binding]) -> Iterator[Block]:
     volumes = comparison.hetzner.volumes.values()
     due = [volume for volume in volumes if next_action(comparison, volume, bindings)]
     if due:
@@ -40,7 +33,7 @@ def volume_plan(comparison: Comparison, bindings: Mapping[str, Binding]) -> Iter
             )
 
 
-def node_plan(comparison: Comparison) -> Iterator[Block]:
+def node_plan(comparison: StackComparison) -> Iterator[Block]:
     if names := orphaned_nodes(comparison):
         yield Line(
             f"This deletes these Nodes and their pods, because their servers are gone: {_all(names)}."
@@ -54,7 +47,7 @@ def node_plan(comparison: Comparison) -> Iterator[Block]:
         yield from _reboot_plan(comparison, comparison.restore)
 
 
-def _reboot_plan(comparison: Comparison, restore: Restore) -> Iterator[Line]:
+def _reboot_plan(comparison: StackComparison, restore: Restore) -> Iterator[Line]:
     workers = comparison.outdated_workers
     reason = f"they have not booted since {restore}"
     if not restore.is_recorded:
@@ -74,16 +67,16 @@ def _reboot_plan(comparison: Comparison, restore: Restore) -> Iterator[Line]:
             yield Line(f"{wait}. {skip_advice(worker)}.")
 
 
-def unchecked_lines(comparison: Comparison) -> Iterator[Line]:
+def unchecked_lines(comparison: StackComparison) -> Iterator[Line]:
     """Name what `--after-restore` cannot know."""
     restore = comparison.restore
-    cluster, servers = comparison.cluster, comparison.hetzner.nodes
-    if last_restore_number(cluster, servers) is None:
+    servers = comparison.hetzner.own_servers.values()
+    if comparison.last_restore is None:
         yield Line(
-            f"Cluster {cluster.name} shows no restore. That is expected only if you have restored "
+            f"Cluster {comparison.cluster.name} shows no restore. That is expected only if you have restored "
             "into a new stack, or with talosctl. Otherwise omit --after-restore."
         )
-    elif restore and restore.is_recorded and not is_refresh_due(cluster, servers):
+    elif restore and restore.is_recorded and not comparison.restores.is_refresh_due(servers):
         yield Line(
             f"The stack was refreshed after {restore}, which is the last one on record. If you "
             f"have restored etcd again since, record that first ({WORKERS_PAGE})."
@@ -98,9 +91,10 @@ def _all(names: Sequence[str]) -> str:
     return ", ".join(names)
 
 
-def _row(comparison: Comparison, volume: BoundVolume, binding: Binding | None) -> tuple[str, ...]:
-    volume_id = str(volume.id)
-    pvs = comparison.kubernetes.pvs.get(volume_id, ())
+def _row(
+    comparison: StackComparison, volume: BoundVolume, binding: Binding | None
+) -> tuple[str, ...]:
+    pvs = comparison.kubernetes.pvs_of(volume)
     misplacement = misplacement_of(comparison, volume)
     actions = []
     if binding:
@@ -108,56 +102,53 @@ def _row(comparison: Comparison, volume: BoundVolume, binding: Binding | None) -
         actions.append(f"{verb} with StorageClass {binding.storage_class}")
     elif any(map(saved_claim, pvs)):
         actions.append("finish the exchange")
-    server = comparison.server_of(volume)
+    server = comparison.hetzner.server_of(volume)
     if server and (binding or (misplacement and misplacement.needs_detach)):
         actions.append(f"detach from {server.name}")
     if misplacement and misplacement.outdated:
         actions.append("delete its outdated VolumeAttachment")
-    claim = binding.claim if binding else next(map(claim_of, pvs), "")
-    return volume_id, claim or "-", ", ".join(actions)
+    claim = binding.claim if binding else next((pv.claim_name for pv in pvs), "")
+    return str(volume.id), claim or "-", ", ".join(actions)
 
 
 def remaining_findings(
-    comparison: Comparison, mismatches: Mismatches, unfinished: Mapping[str, str]
+    comparison: StackComparison, mismatches: Mismatches, unfinished: Mapping[str, str]
 ) -> Iterator[Finding]:
     """Yield what the user has to do. A reserved volume needs only its PVC."""
     explained = {
         f"volume {unbound.id}"
         for unbound in unbound_volumes(comparison)
-        if unbound.awaits_claim and not has_generated_name(unbound)
+        if unbound.awaits_claim and not unbound.has_generated_name
     }
     for volume_id, reason in unfinished.items():
         step = f"fix the cause ({PAGE}), then run this command again"
-        if any(map(saved_claim, comparison.kubernetes.pvs.get(volume_id, ()))):
+        volume = comparison.hetzner.volumes.get(volume_id)
+        if volume and any(map(saved_claim, comparison.kubernetes.pvs_of(volume))):
             step = (
                 "its PV has a copy of the PVC, so nothing is lost. Fix the cause, or scale down a "
                 "workload whose pods keep returning. Then run this command again"
             )
         yield Finding(f"volume {volume_id}", f"is not reconnected: {reason}", step)
         explained.add(f"volume {volume_id}")
-        volume = comparison.hetzner.volumes.get(volume_id)
         if volume and (misplacement := misplacement_of(comparison, volume)):
             explained.add(misplacement.subject)
     yield from (finding for finding in mismatches.findings if finding.subject not in explained)
 
 
-def exchanged_claims(comparison: Comparison, bindings: Mapping[str, Binding]) -> set[str]:
+def exchanged_claims(comparison: StackComparison, bindings: Mapping[str, Binding]) -> set[str]:
     """Return the UIDs of the PVCs that new and unfinished exchanges replace."""
-    pvs = (pv for pvs in comparison.kubernetes.pvs.values() for pv in pvs)
-    unfinished = {saved["metadata"]["uid"] for pv in pvs if (saved := saved_claim(pv))}
+    copies = filter(None, map(saved_claim, comparison.kubernetes.driver_pvs))
+    unfinished = {claim.uid for claim in copies}
     return unfinished | {
         binding.replaced_uid for binding in bindings.values() if binding.replaced_uid
     }
 
 
-def released_lines(comparison: Comparison, replaced_claims: Collection[str]) -> Iterator[Line]:
-    kubernetes = comparison.kubernetes
-    existing = {claim["metadata"]["uid"] for claim in kubernetes.claims.values()}
-    for volume_id in comparison.hetzner.volumes:
-        for pv in kubernetes.pvs.get(volume_id, ()):
-            uid = value_at(pv, "spec.claimRef.uid")
-            if uid in replaced_claims and uid not in existing:
-                yield Line(
-                    f"PVC {claim_of(pv)} no longer uses volume {volume_id} (PV {qualified_name(pv)}). "
-                    f"The volume is billed until you delete it ({RELEASED_PAGE})."
-                )
+def released_lines(comparison: StackComparison, replaced_claims: Collection[str]) -> Iterator[Line]:
+    gone = {*replaced_claims} - {claim.uid for claim in comparison.kubernetes.claims.values()}
+    for pv in comparison.kubernetes.driver_pvs:
+        if pv.claim_uid in gone and pv.volume_handle in comparison.hetzner.volumes:
+            yield Line(
+                f"PVC {pv.claim_name} no longer uses volume {pv.volume_handle} (PV {pv.name}). "
+                f"The volume is billed until you delete it ({RELEASED_PAGE})."
+            )

@@ -5,11 +5,12 @@ from contextlib import suppress
 from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.storage.comparison import Comparison, can_compare
-from oxide_components.cluster.storage.restore_stop import lost_volumes, unsettled_restore
+from oxide_components.cluster.storage.bindings import reservable_losses
+from oxide_components.cluster.storage.restore_stop import lost_objects
 from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.commands.survey.comparison import StackComparison, can_compare
 from oxide_components.errors import OxideError
 
 
@@ -22,8 +23,8 @@ def reconnect_commands(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> list
     for cluster in filter(can_compare, clusters):
         with suppress(OxideError):
             api = KubernetesApi(cluster.outputs["kubeconfig"])
-            comparison = Comparison.of(cluster, api)
-            if lost_volumes(comparison) or unsettled_restore(comparison, api):
+            comparison = StackComparison.of(cluster, api)
+            if reservable_losses(comparison) or any(lost_objects(comparison)):
                 selected = cluster.name if len(clusters) > 1 else None
                 commands.append(cluster.advice(f"`{comparison.command}`", selected))
     return commands

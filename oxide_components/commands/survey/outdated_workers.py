@@ -18,10 +18,12 @@ from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.bootstrap.restore_label import (
-    restore_number,
+    RecordedRestores,
     restore_numbers,
     restore_time,
 )
+from oxide_components.cluster.state.records import ApiGateRecord
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
@@ -65,25 +67,21 @@ class RunningNode:
         return TalosNode(talosctl, self.name, self.address, cluster.control_planes)
 
 
-def last_restore_number(cluster: RecordedCluster, servers: Mapping[str, BoundServer]) -> int | None:
-    gate = next(iter(cluster.results("ApiGate")), {})
-    return restore_number(servers.values(), gate.get("restores"), gate.get("refreshed_restores"))
-
-
-def is_refresh_due(cluster: RecordedCluster, servers: Mapping[str, BoundServer]) -> bool:
-    """Return whether etcd was restored since the last refresh."""
-    gate = next(iter(cluster.results("ApiGate")), {})
-    return bool(last_restore_number(cluster, servers) != gate.get("refreshed_restores"))
+def recorded_restores(cluster: RecordedCluster) -> RecordedRestores:
+    return RecordedRestores.of(
+        State.of_export(cluster.deployment).first(ApiGateRecord, cluster=cluster.name)
+    )
 
 
 def last_restore(
     cluster: RecordedCluster, servers: Mapping[str, BoundServer], *, is_restored: bool = False
 ) -> Restore | None:
     """Return None if nothing shows a restore. `is_restored` is the user's word for one."""
+    recorded = recorded_restores(cluster)
     numbers = restore_numbers(servers.values())
-    if not restore_time(numbers) and (is_restored or is_refresh_due(cluster, servers)):
+    if not restore_time(numbers) and (is_restored or recorded.is_refresh_due(servers.values())):
         return Restore.unrecorded()
-    restored_at = restore_time([last_restore_number(cluster, servers) or 0])
+    restored_at = restore_time([recorded.last(servers.values()) or 0])
     return Restore(time=restored_at) if restored_at else None
 
 

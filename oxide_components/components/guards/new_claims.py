@@ -7,7 +7,7 @@ from typing import Final
 
 import pulumi
 
-from oxide_components.cluster.storage.lost_objects import GENERATED_SUFFIX
+from oxide_components.cluster.storage.labels import GENERATED_SUFFIX
 from oxide_components.cluster.storage.waiting_volumes import WaitingVolume
 from oxide_components.common.formats.paths import list_at, value_at
 

@@ -13,12 +13,13 @@ import pulumi
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.restore_label import last_restore
+from oxide_components.cluster.storage.restore_stop import restore_refusal
 from oxide_components.cluster.storage.waiting_volumes import WaitingVolume, waiting_volumes
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.run import Run
 from oxide_components.engine.wording import worded_for
 from oxide_components.errors import OxideError
-from oxide_components.provider.bootstrap.api_gate import ApiGate, loss_refusal
+from oxide_components.provider.bootstrap.api_gate import ApiGate
 
 from .new_claims import Refusal, claim_pattern, claim_refusal
 
@@ -69,7 +70,7 @@ def _refuse(gate: ApiGate, refusal: Refusal) -> None:
 
 def _refusal(props: ApiGateProps) -> str | None:
     """An outage of Hetzner's API must not stop the applications of a cluster without a restore."""
-    return None if last_restore(props) == props.refreshed_restores else loss_refusal(props)
+    return None if last_restore(props) == props.refreshed_restores else restore_refusal(props)
 
 
 def _waiting_volumes(props: ApiGateProps) -> list[WaitingVolume]:

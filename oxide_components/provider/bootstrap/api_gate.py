@@ -7,7 +7,6 @@ from functools import partial
 
 import pulumi
 
-from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import KnowsReleases, incomplete_releases
 from oxide_components.clients.talos.blocked_address import blocked_reason
@@ -24,18 +23,18 @@ from oxide_components.cluster.bootstrap.fail_over import (
     needs_selection,
     with_selection,
 )
-from oxide_components.cluster.bootstrap.restore_label import last_restore, restore_number
+from oxide_components.cluster.bootstrap.restore_label import last_restore
 from oxide_components.cluster.bootstrap.restored_objects import delete_stale_objects
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.connection import missing_images_advice
 from oxide_components.cluster.nodes.polling import no_server_reason, wait_for
-from oxide_components.cluster.storage.lost_objects import lost_objects
+from oxide_components.cluster.storage.restore_stop import restore_refusal
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import OxideError
 from oxide_components.provider.addons.random_secrets import passphrase_loss
 
 API_TIMEOUT = 900.0
@@ -46,14 +45,6 @@ _CANNOT_REFRESH = (
     "the Kubernetes API at {server} is not ready ({why}), so Helm releases and Kubernetes objects "
     "cannot be refreshed. Do not remove them from the state. Run `oxide recover`, which refreshes "
     "all other resources and then runs `pulumi up`"
-)
-
-_UNSETTLED = (
-    "etcd was restored from a snapshot that lacks the PVC or Service of these objects: {lost}. An "
-    "update would give such a PVC an empty volume, and such a Service a new IP address. Run "
-    "`oxide reconnect --after-restore`, do what it lists, and then run `pulumi up --refresh`. If a "
-    "PVC should start empty, first run `hcloud volume remove-label ID pvc-name` with the ID of its "
-    "volume, which keeps that volume (docs/restore.md#after-a-restore)"
 )
 
 
@@ -75,7 +66,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
 
     def diff(self, olds: ApiGateProps, news: ApiGateProps) -> bool:
         # `check` cannot stop the update, because it does not get the outputs of a refresh.
-        if olds.has_unsettled_restore and news.run.is_update and (refusal := loss_refusal(olds)):
+        if olds.has_unsettled_restore and news.run.is_update and (refusal := restore_refusal(olds)):
             raise OxideError(refusal)
         return _needs_api(olds, news) or needs_selection(olds, news)
 
@@ -110,7 +101,7 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
             restore = last_restore(props)
             is_due = props.has_unsettled_restore or restore != props.refreshed_restores
             if is_due and first_ready(api, api.servers):
-                props = replace(props, has_unsettled_restore=bool(loss_refusal(props)) or None)
+                props = replace(props, has_unsettled_restore=bool(restore_refusal(props)) or None)
             if why := api.not_ready_reason(server := props.serving or api.servers[0]):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
@@ -135,23 +126,6 @@ def _with_history(olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:
         refreshed_restores=olds.refreshed_restores,
         has_unsettled_restore=olds.has_unsettled_restore,
     )
-
-
-def loss_refusal(props: ApiGateProps) -> str | None:
-    """Return why no PVC or Service may be created yet. While the API is down, none can be."""
-    api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
-    if not first_ready(api, api.servers):
-        return None
-    try:
-        project = Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT)
-        servers = project.servers()
-        restore = restore_number(servers, props.restores, props.refreshed_restores)
-        if restore is None or restore == props.refreshed_restores:
-            return None
-        lost = lost_objects(project, api, servers, restore)
-    except OxideError as error:
-        return f"could not check whether the restore of etcd has lost volumes: {error}. Try again"
-    return _UNSETTLED.format(lost=listed(lost)) if lost else None
 
 
 def _needs_api(olds: ApiGateProps, news: ApiGateProps) -> bool:

@@ -3,18 +3,21 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Any
 
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.objects import not_ready_reason, qualified_name
-from oxide_components.clients.kubernetes.services import node_of
-from oxide_components.cluster.storage.attachments import misplacement_of
-from oxide_components.cluster.storage.bindings import binding_obstacle
-from oxide_components.cluster.storage.comparison import Comparison, claim_of
-from oxide_components.cluster.storage.inventory import Manifest
-from oxide_components.cluster.storage.mounts import is_on_outdated_worker, mount_reason, other_user
-from oxide_components.cluster.storage.volumes import UnboundVolume, saved_claim, unbound_volume
-from oxide_components.common.formats.paths import list_at, value_at
+from oxide_components.clients.kubernetes.objects import not_ready_reason
+from oxide_components.clients.kubernetes.pods import Pod
+from oxide_components.clients.kubernetes.volumes import PersistentVolume, PersistentVolumeClaim
+from oxide_components.cluster.storage.attachments import (
+    is_on_outdated_worker,
+    misplacement_of,
+    mount_reason,
+    other_user,
+)
+from oxide_components.cluster.storage.bindings import UnboundVolume, saved_claim, unbound_volume
+from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.errors import listed
 
 from . import manifests
@@ -38,7 +41,9 @@ class Action:
     do: Do
     target: str
     """The qualified name of the object that it changes, or the reason to wait."""
-    body: Manifest | None = None
+    body: Mapping[str, Any] | None = None
+    claim: PersistentVolumeClaim | None = None
+    """The copy of the PVC that an exchange creates again."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,7 +59,7 @@ class Binding:
 def next_action(
     comparison: Comparison, volume: BoundVolume, bindings: Mapping[str, Binding]
 ) -> Action | None:
-    for pv in comparison.kubernetes.pvs.get(str(volume.id), ()):
+    for pv in comparison.lookup.pvs_of(volume):
         if saved := saved_claim(pv):
             return _exchange_step(comparison, pv, saved)
     unbound = unbound_volume(comparison, volume)
@@ -68,18 +73,18 @@ def next_action(
 
 def _is_due(unbound: UnboundVolume, binding: Binding) -> bool:
     """The consent ends if the PVC has got another volume since the question."""
-    if unbound.claim != binding.claim or binding_obstacle(unbound):
+    if unbound.claim != binding.claim or unbound.obstacle:
         return False
     if unbound.other_pv:
-        return bool(value_at(unbound.live_claim, "metadata.uid") == binding.replaced_uid)
+        return unbound.replaced_uid == binding.replaced_uid
     return not unbound.awaits_claim
 
 
 def _has_outdated_pods(unbound: UnboundVolume) -> bool:
     """Return whether an exchange would wait for pods whose kubelet does not see their deletion."""
     comparison = unbound.comparison
-    pods = comparison.kubernetes.consumers[str(unbound.claim)] if unbound.other_pv else []
-    return any(node_of(pod) in comparison.outdated_workers for pod in pods)
+    pods = comparison.lookup.consumers(str(unbound.claim)) if unbound.other_pv else ()
+    return any(pod.node_name in comparison.outdated_workers for pod in pods)
 
 
 def _reservation(unbound: UnboundVolume, binding: Binding) -> Action:
@@ -92,55 +97,53 @@ def _reservation(unbound: UnboundVolume, binding: Binding) -> Action:
     return Action(Do.CREATE_PV, unbound.pv_name, manifests.new_pv(unbound, binding.storage_class))
 
 
-def _exchange_step(comparison: Comparison, pv: Manifest, saved: Manifest) -> Action:
+def _exchange_step(
+    comparison: Comparison, pv: PersistentVolume, saved: PersistentVolumeClaim
+) -> Action:
     """A bound PVC cannot change its PV, so create it again from the copy on the reserving PV."""
-    name = claim_of(pv)
-    claim = comparison.kubernetes.claims.get(name)
+    claim = comparison.lookup.claim(pv.claim_name)
     if claim is None:
-        return Action(Do.CREATE_CLAIM, name, manifests.new_claim(saved))
-    if claim["metadata"]["uid"] == saved["metadata"]["uid"]:
+        return Action(Do.CREATE_CLAIM, pv.claim_name, claim=saved)
+    if claim.uid == saved.uid:
         return _removal_step(comparison, claim, saved)
-    if not claim["spec"].get("volumeName"):
-        return Action(Do.WAIT, f"PVC {name} is not bound yet")
-    return Action(Do.END_EXCHANGE, qualified_name(pv), manifests.claim_metadata(saved))
+    if not claim.volume_name:
+        return Action(Do.WAIT, f"PVC {pv.claim_name} is not bound yet")
+    return Action(Do.END_EXCHANGE, pv.name, claim=saved)
 
 
-def _removal_step(comparison: Comparison, claim: Manifest, saved: Manifest) -> Action:
-    name = qualified_name(claim)
-    current_pv = claim["spec"]["volumeName"]
-    if comparison.kubernetes.reclaim_policies.get(current_pv, "Retain") != "Retain":
-        return Action(Do.RETAIN, current_pv, manifests.RETAIN)
-    if "deletionTimestamp" not in claim["metadata"]:
-        return Action(Do.DELETE_CLAIM, name, manifests.new_claim(saved))
+def _removal_step(
+    comparison: Comparison, claim: PersistentVolumeClaim, saved: PersistentVolumeClaim
+) -> Action:
+    name = claim.qualified_name
+    current_pv = comparison.lookup.pv(claim.volume_name)
+    if current_pv and not current_pv.is_retained:
+        return Action(Do.RETAIN, current_pv.name, {"spec": manifests.RETAIN})
+    if not claim.is_terminating:
+        return Action(Do.DELETE_CLAIM, name, claim=saved)
     # Kubernetes keeps the PVC while a scheduled pod has it, and schedules no new one.
-    for pod in comparison.kubernetes.consumers[name]:
-        if node_of(pod) and "deletionTimestamp" not in pod["metadata"]:
-            return Action(Do.DELETE_POD, qualified_name(pod))
-    return Action(Do.WAIT, f"PVC {name} is terminating, and waits for {_holder(comparison, claim)}")
+    pods = [pod for pod in comparison.lookup.consumers(name) if pod.node_name]
+    for pod in pods:
+        if not pod.is_terminating:
+            return Action(Do.DELETE_POD, pod.qualified_name)
+    holder = f"its finalizer {listed(claim.finalizers)}" if claim.finalizers else "Kubernetes"
+    if pods:
+        holder = _pod_holder(comparison, pods[0])
+    return Action(Do.WAIT, f"PVC {name} is terminating, and waits for {holder}")
 
 
-def _holder(comparison: Comparison, claim: Manifest) -> str:
-    """Name what keeps a deleted PVC."""
-    if pods := list(filter(node_of, comparison.kubernetes.consumers[qualified_name(claim)])):
-        return _pod_holder(comparison, pods[0])
-    finalizers = list_at(claim, "metadata.finalizers")
-    return f"its finalizer {listed(finalizers)}" if finalizers else "Kubernetes"
-
-
-def _pod_holder(comparison: Comparison, pod: Manifest) -> str:
-    name = qualified_name(pod)
-    node = node_of(pod)
-    if node in comparison.outdated_workers:
-        return f"pod {name}, whose node {node} has not booted since the restore"
-    if not_ready_reason(comparison.kubernetes.nodes.get(node)):
-        return f"pod {name}, whose node {node} is not Ready"
-    finalizers = list_at(pod, "metadata.finalizers")
-    return f"the finalizer {listed(finalizers)} of pod {name}" if finalizers else f"pod {name}"
+def _pod_holder(comparison: Comparison, pod: Pod) -> str:
+    """Name what keeps a deleted pod."""
+    name = f"pod {pod.qualified_name}"
+    if pod.node_name in comparison.outdated_workers:
+        return f"{name}, whose node {pod.node_name} has not booted since the restore"
+    if not_ready_reason(comparison.lookup.node(pod.node_name)):
+        return f"{name}, whose node {pod.node_name} is not Ready"
+    return f"the finalizer {listed(pod.finalizers)} of {name}" if pod.finalizers else name
 
 
 def _placement_step(comparison: Comparison, volume: BoundVolume) -> Action | None:
     misplacement = misplacement_of(comparison, volume)
-    server = comparison.server_of(volume)
+    server = comparison.hetzner.server_of(volume)
     if misplacement is None or other_user(comparison, volume):
         return None
     reason = mount_reason(comparison, volume)

@@ -1,89 +1,71 @@
-"""The PVs and PVCs that `oxide reconnect` writes."""
+"""The PVs that `oxide reconnect` writes."""
 
 import json
+from collections.abc import Mapping
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.scheduling import LOCATION
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
-from oxide_components.cluster.storage.inventory import Manifest
-from oxide_components.cluster.storage.volumes import EXCHANGE, UnboundVolume
-from oxide_components.common.formats.paths import value_at
+from oxide_components.cluster.storage.bindings import EXCHANGE, UnboundVolume
 
-RETAIN: Final = {"spec": {"persistentVolumeReclaimPolicy": "Retain"}}
+RETAIN: Final = {"persistentVolumeReclaimPolicy": "Retain"}
 
 _SECRET_PARAMETER: Final = "csi.storage.k8s.io/node-publish-secret-"
-_BINDING_PREFIXES: Final = (
-    "pv.kubernetes.io/",
-    "volume.kubernetes.io/",
-    "volume.beta.kubernetes.io/",
-)
-_KEPT_METADATA: Final = ("name", "namespace", "labels", "ownerReferences", "managedFields")
 
 
 def reservation(unbound: UnboundVolume, class_name: str) -> dict[str, Any]:
-    """Return a patch that makes a PV wait for the PVC. In an exchange, it also saves the PVC."""
-    namespace, _, name = str(unbound.claim).partition("/")
-    reference = {"namespace": namespace, "name": name, "uid": None, "resourceVersion": None}
-    annotations = {}
-    if unbound.other_pv and unbound.live_claim:
-        annotations[EXCHANGE] = json.dumps(_claim_copy(unbound.live_claim, class_name))
-    # An existing PVC is bound only to a PV with its size and modes.
-    modes = value_at(unbound.live_claim, "spec") or unbound.spec
-    spec = {
-        **RETAIN["spec"],
-        "claimRef": reference,
-        "capacity": {"storage": f"{unbound.volume.size}Gi"},
-        "accessModes": modes.get("accessModes", ["ReadWriteOnce"]),
+    """Return a patch that makes a PV wait for the PVC."""
+    reference = {**_claim_reference(unbound), "uid": None, "resourceVersion": None}
+    return {
+        "metadata": {"annotations": _exchange(unbound, class_name)},
+        "spec": {**_reserving_spec(unbound), "claimRef": reference},
     }
-    return {"metadata": {"annotations": annotations}, "spec": spec}
 
 
-def new_pv(unbound: UnboundVolume, class_name: str) -> Manifest:
-    volume = unbound.volume
+def new_pv(unbound: UnboundVolume, class_name: str) -> dict[str, Any]:
     storage_class = unbound.comparison.kubernetes.storage_classes[class_name]
-    namespace, _, name = str(unbound.claim).partition("/")
-    modes = value_at(unbound.live_claim, "spec") or unbound.spec
-    location = {"key": LOCATION, "operator": "In", "values": [volume.location.name]}
-    reserved = reservation(unbound, class_name)
-    annotations = reserved["metadata"]["annotations"]
-    annotations["pv.kubernetes.io/provisioned-by"] = CSI_DRIVER
+    model = unbound.live_claim or unbound.model
+    location = {"key": LOCATION, "operator": "In", "values": [unbound.volume.location.name]}
+    annotations = {**_exchange(unbound, class_name), "pv.kubernetes.io/provisioned-by": CSI_DRIVER}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {"name": unbound.pv_name, "annotations": annotations},
         "spec": {
-            **reserved["spec"],
-            "claimRef": {"namespace": namespace, "name": name},
+            **_reserving_spec(unbound),
+            "claimRef": _claim_reference(unbound),
             "storageClassName": class_name,
-            "volumeMode": modes.get("volumeMode", "Filesystem"),
-            "mountOptions": storage_class.get("mountOptions", []),
-            "csi": _csi_source(unbound, storage_class.get("parameters") or {}),
+            "volumeMode": (model and model.volume_mode) or "Filesystem",
+            "mountOptions": [*storage_class.mount_options],
+            "csi": _csi_source(unbound, storage_class.parameters),
             "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [location]}]}},
         },
     }
 
 
-def new_claim(saved: Manifest) -> Manifest:
-    header = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-    return {**header, **claim_metadata(saved), "spec": saved["spec"]}
-
-
-def claim_metadata(saved: Manifest) -> Manifest:
-    return {"metadata": {key: value for key, value in saved["metadata"].items() if key != "uid"}}
-
-
-def _claim_copy(claim: Manifest, class_name: str) -> Manifest:
-    metadata = {key: value for key, value in claim["metadata"].items() if key in _KEPT_METADATA}
-    annotations = claim["metadata"].get("annotations") or {}
-    metadata["annotations"] = {
-        key: value for key, value in annotations.items() if not key.startswith(_BINDING_PREFIXES)
+def _reserving_spec(unbound: UnboundVolume) -> dict[str, Any]:
+    # An existing PVC is bound only to a PV with its size and modes.
+    model = unbound.live_claim or unbound.model
+    return {
+        **RETAIN,
+        "capacity": {"storage": f"{unbound.volume.size}Gi"},
+        "accessModes": (model and model.access_modes) or ["ReadWriteOnce"],
     }
-    metadata["uid"] = claim["metadata"]["uid"]
-    spec = {key: value for key, value in claim["spec"].items() if key != "volumeName"}
-    return {"metadata": metadata, "spec": {**spec, "storageClassName": class_name}}
 
 
-def _csi_source(unbound: UnboundVolume, parameters: Manifest) -> Manifest:
+def _claim_reference(unbound: UnboundVolume) -> dict[str, str]:
+    namespace, _, name = str(unbound.claim).partition("/")
+    return {"namespace": namespace, "name": name}
+
+
+def _exchange(unbound: UnboundVolume, class_name: str) -> dict[str, str]:
+    """Return the annotation that saves a PVC which has another volume."""
+    if unbound.other_pv and unbound.live_claim:
+        return {EXCHANGE: json.dumps(unbound.live_claim.unbound_copy(class_name))}
+    return {}
+
+
+def _csi_source(unbound: UnboundVolume, parameters: Mapping[str, str]) -> dict[str, Any]:
     source: dict[str, Any] = {
         "driver": CSI_DRIVER,
         "volumeHandle": unbound.id,

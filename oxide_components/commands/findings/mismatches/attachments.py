@@ -2,16 +2,15 @@
 
 from collections.abc import Iterator
 
-from oxide_components.cluster.storage.attachments import PAGE, misplacement_of
+from oxide_components.cluster.storage.attachments import PAGE, misplacement_of, other_user
 from oxide_components.cluster.storage.comparison import Comparison
-from oxide_components.cluster.storage.mounts import other_user
 from oxide_components.commands.findings.finding import Finding, Severity
 
 
 def attachment_findings(comparison: Comparison) -> Iterator[Finding]:
     for volume in comparison.hetzner.volumes.values():
         if misplacement := misplacement_of(comparison, volume):
-            server = comparison.server_of(volume)
+            server = comparison.hetzner.server_of(volume)
             actual = f"is attached to {server.name}" if server else "is not attached"
             node = misplacement.expected_node
             expected = f"on {node}" if node else "to be detached"

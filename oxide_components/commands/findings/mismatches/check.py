@@ -1,16 +1,17 @@
 """Runs the comparison for `oxide diagnose`, `status` and `reconnect`. It changes nothing."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from oxide_components.clients.hetzner.billing import Billing
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.storage.comparison import Comparison, can_compare
-from oxide_components.cluster.storage.inventory import PVS
-from oxide_components.cluster.storage.restore_stop import lost_volumes
-from oxide_components.cluster.storage.volumes import is_retained, unattributed_volumes
-from oxide_components.commands.findings.finding import Finding
+from oxide_components.clients.kubernetes.volumes import PersistentVolume
+from oxide_components.cluster.storage.bindings import reservable_losses
+from oxide_components.cluster.storage.restore_stop import lost_objects
+from oxide_components.cluster.storage.volumes import unattributed_volumes
+from oxide_components.commands.findings.finding import Finding, Severity
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
+from oxide_components.commands.survey.comparison import StackComparison, can_compare
 from oxide_components.commands.survey.deadlines import TimedApi
 from oxide_components.commands.survey.outdated_workers import (
     last_restore,
@@ -43,7 +44,7 @@ def check_mismatches(survey: Survey) -> Mismatches:
         return Mismatches(findings=_worker_findings(survey))
     survey.topics.append(Topic.MISMATCHES)
     try:
-        comparison = Comparison.of(survey.cluster, _ready_api(survey))
+        comparison = StackComparison.of(survey.cluster, _ready_api(survey))
         mismatches = lasting_mismatches(comparison, _all_findings)
         released = released_findings(comparison, _billing(survey))
         return replace(mismatches, findings=[*mismatches.findings, *released])
@@ -59,14 +60,14 @@ def brief_findings(survey: Survey) -> list[Finding]:
         return findings
     try:
         api = _ready_api(survey)
-        if any(map(is_retained, api.items(PVS))):
-            findings += released_findings(Comparison.of(survey.cluster, api), _billing(survey))
+        if any(pv.phase == "Released" and pv.is_retained for pv in api.all(PersistentVolume)):
+            findings += released_findings(StackComparison.of(survey.cluster, api), _billing(survey))
     except OxideError as error:
         survey.unknown[Topic.PRICES] = f"released volumes: {error}"
     return findings
 
 
-def _findings(comparison: Comparison) -> list[Finding]:
+def _findings(comparison: StackComparison) -> list[Finding]:
     workers = comparison.outdated_workers.values()
     return [
         *worker_findings(workers, comparison.restore, can_reconnect=True),
@@ -76,13 +77,27 @@ def _findings(comparison: Comparison) -> list[Finding]:
     ]
 
 
-def _all_findings(comparison: Comparison) -> list[Finding]:
+def _all_findings(comparison: StackComparison) -> list[Finding]:
     """Add what `oxide reconnect` does not wait for."""
-    return [*_findings(comparison), *service_findings(comparison), *pending_findings(comparison)]
+    findings = [
+        *_findings(comparison),
+        *service_findings(comparison),
+        *pending_findings(comparison),
+    ]
+    return [*findings, *_stop_findings(comparison, {finding.subject for finding in findings})]
+
+
+def _stop_findings(comparison: StackComparison, reported: Collection[str]) -> Iterator[Finding]:
+    """Name the rest of what stops the updates, such as a volume that a bastion host has."""
+    for lost in lost_objects(comparison):
+        if lost.subject not in reported:
+            problem = "may have lost its PVC or Service in the restore, so updates stop"
+            step = f"run `{comparison.command}` (docs/restore.md#after-a-restore)"
+            yield Finding(lost.subject, problem, step, Severity.WARNING)
 
 
 def lasting_mismatches(
-    comparison: Comparison, find: Callable[[Comparison], list[Finding]] = _findings
+    comparison: StackComparison, find: Callable[[StackComparison], list[Finding]] = _findings
 ) -> Mismatches:
     """Ask Hetzner before and after Kubernetes, so that a concurrent change is no mismatch."""
     suspects = {(finding.subject, finding.problem) for finding in find(comparison)}
@@ -90,7 +105,7 @@ def lasting_mismatches(
         comparison = comparison.with_current_hetzner()
     current = find(comparison)
     is_outdated = any(not worker.error for worker in comparison.outdated_workers.values())
-    is_due = is_outdated or (suspects and lost_volumes(comparison))
+    is_due = is_outdated or (suspects and reservable_losses(comparison))
     return Mismatches(
         findings=[finding for finding in current if (finding.subject, finding.problem) in suspects],
         before_refresh=comparison.command if is_due else None,

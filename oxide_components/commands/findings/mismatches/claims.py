@@ -3,22 +3,16 @@
 import shlex
 from collections.abc import Collection, Iterator
 
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.cluster.storage.bindings import (
-    binding_obstacle,
-    has_generated_name,
-    is_certain,
-)
-from oxide_components.cluster.storage.comparison import Comparison, claim_of
-from oxide_components.cluster.storage.inventory import KubernetesInventory
-from oxide_components.cluster.storage.volumes import (
     PAGE,
     UnboundVolume,
     saved_claim,
     unbound_volumes,
 )
+from oxide_components.cluster.storage.comparison import Comparison
+from oxide_components.cluster.storage.inventory import KubernetesInventory
 from oxide_components.commands.findings.finding import Finding, Severity
-from oxide_components.common.formats.paths import value_at
 
 
 def claim_findings(comparison: Comparison) -> Iterator[Finding]:
@@ -35,12 +29,12 @@ def _next_step(unbound: UnboundVolume) -> str:
         return f"run `{unbound.comparison.command}`, which finishes the exchange"
     if unbound.awaits_claim:
         step = "a PV reserves it for a PVC of exactly that name"
-        if has_generated_name(unbound):
+        if unbound.has_generated_name:
             step += ". If Pulumi has generated that name, set it as metadata.name in your program"
         return step
-    if obstacle := binding_obstacle(unbound):
+    if obstacle := unbound.obstacle:
         return obstacle
-    if is_certain(unbound):
+    if unbound.is_certain:
         if unbound.storage_class is None:
             return f"run `{unbound.command}`, which asks for its StorageClass"
         return f"run `{unbound.comparison.command}`"
@@ -50,12 +44,12 @@ def _next_step(unbound: UnboundVolume) -> str:
     )
 
 
-def _claim_deletion(kubernetes: KubernetesInventory, claim: str, pv: str) -> str:
+def _claim_deletion(kubernetes: KubernetesInventory, pv: PersistentVolume) -> str:
     """Delete the pods too, because Kubernetes keeps a PVC while they exist, and a retained PV."""
-    namespace, _, name = claim.partition("/")
-    others = [f"pod/{pod['metadata']['name']}" for pod in kubernetes.consumers[claim]]
-    if kubernetes.reclaim_policies[pv] == "Retain":
-        others.append(f"pv/{pv}")
+    namespace, _, name = pv.claim_name.partition("/")
+    others = [f"pod/{pod.name}" for pod in kubernetes.consumers(pv.claim_name)]
+    if pv.is_retained:
+        others.append(f"pv/{pv.name}")
     return shlex.join(
         ["kubectl", "-n", namespace, "delete", f"pvc/{name}", *others, "--ignore-not-found"]
     )
@@ -66,22 +60,22 @@ def _deleted_volumes(
 ) -> Iterator[Finding]:
     """The PVCs in `with_successor` were created again, and may have data after all."""
     kubernetes = comparison.kubernetes
-    missing = sorted(kubernetes.pvs.keys() - comparison.hetzner.volumes.keys())
-    for pv in (pv for volume_id in missing for pv in kubernetes.pvs[volume_id]):
-        name = qualified_name(pv)
-        claim = claim_of(pv)
-        problem = f"its volume {pv['spec']['csi']['volumeHandle']} is not in the Hetzner project"
-        is_bound = value_at(kubernetes.claims.get(claim), "spec.volumeName") == name
+    pvs = (pv for pv in kubernetes.driver_pvs if pv.volume_handle not in comparison.hetzner.volumes)
+    for pv in sorted(pvs, key=lambda pv: pv.volume_handle):
+        claim = pv.claim_name
+        problem = f"its volume {pv.volume_handle} is not in the Hetzner project"
+        live_claim = kubernetes.claim(claim)
+        is_bound = live_claim and live_claim.volume_name == pv.name
         if is_bound and claim in with_successor:
             yield Finding(f"PVC {claim}", problem, "follow the advice for its other volume above")
         elif is_bound:
             step = (
                 "a deleted volume's data can only come from a volume backup. To delete the PVC and "
-                f"its pods, run `{_claim_deletion(kubernetes, claim, name)}` "
+                f"its pods, run `{_claim_deletion(kubernetes, pv)}` "
                 "(docs/restore.md#a-pvc-has-lost-its-volume)"
             )
             yield Finding(f"PVC {claim}", problem, step)
         # With the policy Delete, the driver is about to delete the PV.
-        elif pv["spec"]["persistentVolumeReclaimPolicy"] == "Retain":
-            step = f"run `kubectl delete pv {name} --wait=false`"
-            yield Finding(f"PV {name}", problem, step, Severity.WARNING)
+        elif pv.is_retained:
+            step = f"run `kubectl delete pv {pv.name} --wait=false`"
+            yield Finding(f"PV {pv.name}", problem, step, Severity.WARNING)

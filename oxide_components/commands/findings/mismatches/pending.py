@@ -3,11 +3,10 @@
 from collections.abc import Iterator
 from typing import Final
 
-from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.cluster.storage.comparison import Comparison
 from oxide_components.commands.findings.finding import Finding
 
-from .services import controlled_services, has_address
+from .services import controlled_services
 
 _FIX: Final = (
     "if the error names a limit, request a higher quota in the Hetzner Console, or delete unused "
@@ -19,16 +18,15 @@ _FIX: Final = (
 def pending_findings(comparison: Comparison) -> Iterator[Finding]:
     kubernetes = comparison.kubernetes
     for name, claim in kubernetes.claims.items():
-        spec = claim["spec"]
-        if spec.get("volumeName") or spec.get("storageClassName") not in kubernetes.storage_classes:
+        if claim.volume_name or claim.storage_class not in kubernetes.storage_classes:
             continue
         if error := kubernetes.last_warning(claim, "ProvisioningFailed"):
             yield Finding(f"PVC {name}", f"gets no volume: {error}", _FIX.format(objects="volumes"))
     for service in controlled_services(comparison):
-        if has_address(service):
+        if service.has_address:
             continue
         if error := kubernetes.last_warning(service, "SyncLoadBalancerFailed"):
-            subject = f"Service {qualified_name(service)}"
+            subject = f"Service {service.qualified_name}"
             yield Finding(
                 subject, f"gets no address: {error}", _FIX.format(objects="load balancers")
             )

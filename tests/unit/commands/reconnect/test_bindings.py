@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from oxide_components.cluster.storage.volumes import EXCHANGE
+from oxide_components.cluster.storage.bindings import EXCHANGE
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY
 from tests.support.fakes.kubernetes.shop import CLAIMS, DRIVER, FIRST, PVS, SECOND, SHOP
 

@@ -9,7 +9,7 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.cluster.storage.volumes import EXCHANGE
+from oxide_components.cluster.storage.bindings import EXCHANGE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY
