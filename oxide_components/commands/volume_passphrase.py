@@ -2,50 +2,47 @@
 
 import hashlib
 import sys
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, PASSPHRASE, StackState
+from oxide_components.cluster.state.records import CleanupRecord, PassphraseRecord
+from oxide_components.cluster.state.state import State
 from oxide_components.cluster.storage.kept_volumes import LABEL_SAVED, inherited_volumes
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
 
 from .output.streams import print_unfiltered
 from .state.accounts import Accounts
-from .state.deployment import Resource, of_type, resources_of, unwrapped
 from .state.stack import PulumiCli, exported
 
 
 def save_passphrase(pulumi: PulumiCli) -> None:
     """Save and print the passphrase, then label the volumes. Needs no running cluster."""
     deployment = exported(pulumi, "--show-secrets")
-    cleanup = _selected_cleanup(pulumi, deployment)
-    resource = cleanup and StackState(resources_of(deployment)).sibling(cleanup["urn"], PASSPHRASE)
-    if not (cleanup and resource):
+    state = State.of_export(deployment)
+    cleanup = _selected_cleanup(pulumi, state)
+    passphrase = state.sibling(cleanup.urn, PassphraseRecord) if cleanup else None
+    if not (cleanup and passphrase and passphrase.value):
         raise OxideError(
             "the state has no passphrase for this cluster's volumes. Only a cluster with "
             "addons.csi.encryptedStorageClass has one"
         )
-    cluster = unwrapped(cleanup["inputs"])
-    passphrase = unwrapped(resource["outputs"]["value"])
-    file = _write(cluster["cluster_name"], passphrase)
-    print_unfiltered(passphrase)
+    file = _write(cleanup.cluster_name, passphrase.value)
+    print_unfiltered(passphrase.value)
     client = api.client(Accounts(pulumi, deployment).of(cleanup))
-    project = Project(cluster["cluster_name"], client)
-    volumes = project.volumes(int(cluster["network_id"]))
+    project = Project(cleanup.cluster_name, client)
+    volumes = project.volumes(int(cleanup.network_id))
     for volume in (*volumes, *inherited_volumes(project, volumes)):
         volume.update(labels={**volume.labels, LABEL_SAVED: "true"})
     print(f"Saved the passphrase in {file}. Keep it as long as the volumes.", file=sys.stderr)
 
 
-def _selected_cleanup(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> Resource | None:
+def _selected_cleanup(pulumi: PulumiCli, state: State) -> CleanupRecord | None:
     """Return the resource that has the cluster's name and network, also without stack outputs."""
-    cleanups = of_type(resources_of(deployment), CLOUD_CLEANUP)
-    by_name = {unwrapped(cleanup["inputs"]["cluster_name"]): cleanup for cleanup in cleanups}
+    cleanups = state.of(CleanupRecord)
+    by_name = {cleanup.cluster_name: cleanup for cleanup in cleanups}
     if pulumi.cluster in by_name:
         return by_name[pulumi.cluster]
     if pulumi.cluster is None and len(cleanups) == 1:

@@ -14,7 +14,7 @@ from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, Kubernete
 from oxide_components.clients.kubernetes.kubeconfig import is_for_cluster, with_server
 from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.cluster.state.in_program import recorded_state
-from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
+from oxide_components.cluster.state.records import KubernetesProviderRecord
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.scope import Scope
@@ -92,11 +92,10 @@ class Applications:
 
         Pulumi replaces every object that moves to a provider with a different identifier.
         """
-        state = {} if is_offline() else await recorded_state()
-        for resource in state.values():
-            outputs = resource["outputs"] if resource["type"] == KUBERNETES_PROVIDER else {}
-            identifier: str = outputs.get("clusterIdentifier", self.cluster_name)
-            kubeconfig = outputs.get("kubeconfig", "")
-            if identifier != self.cluster_name and is_for_cluster(kubeconfig, self.cluster_name):
-                return identifier
+        state = await recorded_state()
+        for provider in state.of(KubernetesProviderRecord):
+            if provider.identifier is None or provider.identifier == self.cluster_name:
+                continue
+            if is_for_cluster(provider.kubeconfig, self.cluster_name):
+                return provider.identifier
         return self.cluster_name

@@ -7,23 +7,26 @@ the new kubeconfig.
 """
 
 import asyncio
-from typing import Any, Literal
+from typing import Any
 
 import pulumi
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import has_same_target
-from oxide_components.cluster.state.in_program import State, recorded_state
-from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
+from oxide_components.cluster.state.in_program import recorded_state
+from oxide_components.cluster.state.records import KubeconfigOutput, KubernetesProviderRecord
+from oxide_components.cluster.state.state import State
+from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.component import secret_after
 from oxide_components.errors import OxideError
 
-OutputName = Literal["kubeconfig", "provider_kubeconfig"]
-
 
 def known_in_preview(
-    plane: pulumi.Resource, output: OutputName, value: pulumi.Output[str], gate: pulumi.Resource
+    plane: pulumi.Resource,
+    output: KubeconfigOutput,
+    value: pulumi.Output[str],
+    gate: pulumi.Resource,
 ) -> pulumi.Output[str]:
     """Replace an unknown `value` with the `ControlPlane`'s recorded `output`, if that works."""
     if not pulumi.runtime.is_dry_run() or is_offline():
@@ -33,7 +36,7 @@ def known_in_preview(
         if await value.is_known():
             return value
         state = await recorded_state()
-        recorded = state.get(str(await plane.urn.future()), {}).get("outputs", {}).get(output)
+        recorded = state.component(str(await plane.urn.future())).kubeconfig(output)
         if not recorded or not _is_needed(state, output, recorded):
             return value
         # A chart fails the preview if its cluster does not answer, which would block a repair.
@@ -44,15 +47,15 @@ def known_in_preview(
     return pulumi.Output.secret(previewed())
 
 
-def _is_needed(state: State, output: OutputName, recorded: str) -> bool:
+def _is_needed(state: State, output: KubeconfigOutput, recorded: str) -> bool:
     """Other consumers of a kubeconfig are better served by an unknown one, which shows a change."""
-    own = [resource for urn, resource in state.items() if "oxide:index:" not in urn]
     if output == "provider_kubeconfig":
-        return any(resource["type"].startswith("kubernetes:") for resource in own)
-    providers = [resource for resource in own if resource["type"] == KUBERNETES_PROVIDER]
+        own = (resource for resource in state.resources if not is_in_oxide(resource.urn))
+        return any(resource.type.startswith("kubernetes:") for resource in own)
     return any(
-        has_same_target(provider["outputs"].get("kubeconfig", ""), recorded)
-        for provider in providers
+        has_same_target(provider.kubeconfig, recorded)
+        for provider in state.of(KubernetesProviderRecord)
+        if not is_in_oxide(provider.urn)
     )
 
 

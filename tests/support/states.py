@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from oxide_components.cluster.state.resource import RecordedResource
 from oxide_components.cluster.state.state import State
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 
@@ -17,6 +18,14 @@ def stored(type_token: str, name: str, below: str = "oxide:index:Cluster", **fie
 
 def state_of(*resources: Mapping[str, Any], **deployment: Any) -> State:
     return State.of_export({"deployment": {"resources": list(resources), **deployment}})
+
+
+def program_state(resources: Mapping[str, Mapping[str, Any]]) -> State:
+    """Return what a program reads, from the `type` and `outputs` of each URN."""
+    return State(
+        RecordedResource.of_outputs(urn, resource["type"], resource["outputs"])
+        for urn, resource in resources.items()
+    )
 
 
 def shown(value: Any) -> dict[str, str]:

@@ -4,7 +4,7 @@ import builtins
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Self
 
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.urns import name_of
@@ -43,7 +43,7 @@ class RecordedResource(Mapping[str, Any]):
     Properties are decoded at their first use. Without `--show-secrets`, secrets stay encrypted.
     """
 
-    type_token: ClassVar[str]
+    type_token: ClassVar[str] = ""
     """The type of the resources that a subclass describes."""
 
     urn: str = from_field("urn", "")
@@ -77,6 +77,11 @@ class RecordedResource(Mapping[str, Any]):
     def __init__(self, stored: Mapping[str, Any]) -> None:
         self.stored = stored
         """The JSON, for use in this package."""
+
+    @classmethod
+    def of_outputs(cls, urn: str, type_token: str, outputs: Mapping[str, Any]) -> Self:
+        """A program gets only the outputs. Most resources repeat their inputs there."""
+        return cls({"urn": urn, "type": type_token, "inputs": outputs, "outputs": outputs})
 
     def __repr__(self) -> str:
         return f"<{self.urn}>"
@@ -126,6 +131,13 @@ class RecordedResource(Mapping[str, Any]):
         """A Kubernetes object as the provider last saw it, for a class of `clients/kubernetes`."""
         return dict(self.outputs)
 
+    def read_as[R: RecordedResource](self, kind: builtins.type[R]) -> R:
+        return kind(self.stored)
+
+    def mentions(self, text: str) -> bool:
+        """Return whether the text occurs anywhere in the outputs."""
+        return text in str(self.outputs)
+
     def props[P](self, kind: builtins.type[P]) -> P:
         """Return the inputs as the dataclass `kind`, such as `RosterProps`."""
         return load(kind, self.inputs)
@@ -138,10 +150,6 @@ class RecordedResource(Mapping[str, Any]):
 def is_secret(value: Any) -> bool:
     """Return whether a value is a secret from `--show-secrets`."""
     return isinstance(value, dict) and value.keys() >= {*SECRET_SIGNATURE, "plaintext"}
-
-
-def is_encrypted(value: Any) -> bool:
-    return isinstance(value, dict) and value.keys() >= {*SECRET_SIGNATURE, "ciphertext"}
 
 
 def secret_value(secret: Mapping[str, str]) -> Any:
@@ -160,7 +168,8 @@ def unwrapped(value: Any) -> Any:
 
 
 def _readable(value: Any, default: Any) -> Any:
-    return default if value is None or is_encrypted(value) else value
+    is_encrypted = isinstance(value, dict) and value.keys() >= SECRET_SIGNATURE.keys()
+    return default if value is None or is_encrypted else value
 
 
 def _entries(values: Any, kind: type) -> list[Any]:

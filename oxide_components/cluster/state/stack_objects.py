@@ -8,32 +8,32 @@ It can still list resources that the run has deleted, for example with PULUMI_SK
 import json
 import shlex
 import subprocess
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components.clients.hetzner.api import LOAD_BALANCER, SERVER, Kind
+from oxide_components.clients.hetzner.api import Kind
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 from oxide_components.engine.command_line import EngineCommand, engine_command
 
-from .deletion_scope import DeletionScope, StateResource, deletion_scope, with_dependencies
+from .deletion_scope import DeletionScope, deletion_scope
+from .records import (
+    CleanupRecord,
+    IdentityRecord,
+    LoadBalancerNetworkRecord,
+    LoadBalancerRecord,
+    ServerNetworkRecord,
+    ServerRecord,
+)
+from .resource import RecordedResource
+from .state import State
 
 _TIMEOUT: Final = 60.0
 
 CLOUD_CLEANUP: Final = "oxide:index:CloudCleanup"
 DESTROY_GUARD: Final = "oxide:index:DestroyGuard"
 PASSPHRASE: Final = "oxide:index:Passphrase"
-SERVER_NETWORK: Final = "hcloud:index/serverNetwork:ServerNetwork"
-LOAD_BALANCER_NETWORK: Final = "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork"
-
-_ID_OUTPUTS: Final[dict[str, tuple[Kind, str]]] = {
-    SERVER: ("server", "id"),
-    SERVER_NETWORK: ("server", "serverId"),
-    LOAD_BALANCER: ("load balancer", "id"),
-    LOAD_BALANCER_NETWORK: ("load balancer", "loadBalancerId"),
-}
-"""The resource types whose deletion removes an object from a network, with the object's ID."""
 
 
 @dataclass(frozen=True)
@@ -51,38 +51,35 @@ class StackObjects:
         return (kind, str(hetzner_object.id)) in self.ids and not is_protected(hetzner_object)
 
 
-@dataclass(frozen=True)
-class StackState:
+class StackState(State):
     """The stack's resources, and those that the running command deletes."""
 
-    resources: Sequence[StateResource] = ()
-    scope: DeletionScope = field(default_factory=DeletionScope)
-    stack: str | None = None
-    """The command's `--stack`."""
-
-    def sibling(self, urn: str | None, type_token: str) -> StateResource | None:
-        """Return the resource of a type that has the same parent as `urn`."""
-        parents = [resource.get("parent") for resource in self.resources if resource["urn"] == urn]
-        for resource in self.resources:
-            if resource["type"] == type_token and resource.get("parent") in parents:
-                return resource
-        return None
-
-    def parent(self, resource: StateResource) -> StateResource:
-        return next((one for one in self.resources if one["urn"] == resource.get("parent")), {})
+    def __init__(
+        self,
+        resources: Iterable[RecordedResource] = (),
+        scope: DeletionScope | None = None,
+        stack: str | None = None,
+    ) -> None:
+        super().__init__(resources)
+        self.scope = scope or DeletionScope()
+        self.stack = stack
+        """The command's `--stack`."""
 
     def command(self, *arguments: str) -> str:
         """Return a command of Pulumi for this stack."""
         return shlex.join(["pulumi", *arguments, *(["--stack", self.stack] if self.stack else [])])
 
-    def calls_provider(self, resource: StateResource) -> bool:
-        """Return whether Pulumi asks the resource's provider to delete it."""
-        return self.scope.deletes(resource) and resource.get("deletedWith") not in self.scope.urns
+    def deleted[R: RecordedResource](self, kind: type[R]) -> list[R]:
+        return list(filter(self.scope.deletes, self.of(kind)))
 
-    def unguarded_by(self, urn: str) -> list[StateResource]:
+    def calls_provider(self, resource: RecordedResource) -> bool:
+        """Return whether Pulumi asks the resource's provider to delete it."""
+        return self.scope.deletes(resource) and resource.deleted_with not in self.scope.urns
+
+    def unguarded_by(self, urn: str) -> list[RecordedResource]:
         """Return what the run deletes even if the deletion of `urn` fails."""
-        urns = self.scope.urns - with_dependencies([urn], self.resources)
-        return [resource for resource in self.resources if resource["urn"] in urns]
+        urns = self.scope.urns - self.with_dependencies([urn])
+        return [resource for resource in self.resources if resource.urn in urns]
 
 
 def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackObjects:
@@ -90,39 +87,36 @@ def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackOb
     state = read_stack_state(urn)
     if not (state.scope.is_certain or is_forecast):
         return StackObjects()
-    ids = set()
-    for resource in state.resources:
-        if resource["type"] in _ID_OUTPUTS and state.scope.deletes(resource):
-            kind, output = _ID_OUTPUTS[resource["type"]]
-            outputs = {**resource.get("outputs", {}), "id": resource.get("id")}
-            ids.add((kind, str(outputs.get(output))))
-    cleanups = [
-        resource["inputs"]
-        for resource in state.resources
-        if resource["type"] == CLOUD_CLEANUP and state.scope.deletes(resource)
-    ]
-    return StackObjects(frozenset(ids), cleanups)
+    cleanups = [cleanup.inputs for cleanup in state.deleted(CleanupRecord)]
+    return StackObjects(frozenset(_leaving_networks(state)), cleanups)
+
+
+def _leaving_networks(state: StackState) -> Iterator[tuple[Kind, str]]:
+    for server in state.deleted(ServerRecord):
+        yield "server", server.id
+    for server_link in state.deleted(ServerNetworkRecord):
+        yield "server", str(server_link.server_id)
+    for balancer in state.deleted(LoadBalancerRecord):
+        yield "load balancer", balancer.id
+    for balancer_link in state.deleted(LoadBalancerNetworkRecord):
+        yield "load balancer", str(balancer_link.load_balancer_id)
 
 
 def destroys_cluster(urn: str | None, cluster: str) -> bool:
     """Return whether the running command destroys all of a cluster, and not only some servers."""
     if engine_command().operation != "destroy":
         return False
-    state = read_stack_state(urn)
-    return any(
-        state.scope.deletes(resource) and resource["inputs"].get("cluster_name") == cluster
-        for resource in state.resources
-        if resource["type"] == "oxide:index:ClusterIdentity"
-    )
+    identities = read_stack_state(urn).deleted(IdentityRecord)
+    return any(identity.cluster_name == cluster for identity in identities)
 
 
 def read_stack_state(urn: str | None) -> StackState:
     """Read the state that contains the resource `urn`. If that fails, the result is empty."""
     engine = engine_command()
-    resources = _exported_deployment(engine).get("resources") or []
-    if urn not in {resource["urn"] for resource in resources}:
+    state = State.of_export({"deployment": _exported_deployment(engine)})
+    if urn not in state:
         return StackState()
-    return StackState(resources, deletion_scope(engine, resources), engine.stack)
+    return StackState(state.resources, deletion_scope(engine, state), engine.stack)
 
 
 def _exported_deployment(engine: EngineCommand) -> dict[str, Any]:

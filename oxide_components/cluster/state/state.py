@@ -5,14 +5,15 @@ The reader of a stack's state, for the command, the provider and the program.
     servers = state.of(ServerRecord)
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Self, overload
 
 from oxide_components.common.facts import naming
 from oxide_components.common.formats.urns import is_in_oxide
+from oxide_components.engine.command_line import matches_urn
 
-from .records import ApiGateRecord, IdentityRecord, RosterRecord, StackRecord
+from .records import ApiGateRecord, ComponentRecord, IdentityRecord, RosterRecord, StackRecord
 from .resource import RecordedResource
 
 
@@ -64,11 +65,38 @@ class State:
     def first[R: RecordedResource](self, kind: type[R], *, cluster: str | None = None) -> R | None:
         return next(iter(self.of(kind, cluster=cluster)), None)
 
-    def sibling[R: RecordedResource](self, urn: str | None, kind: type[R]) -> R | None:
+    @overload
+    def sibling[R: RecordedResource](self, urn: str | None, kind: type[R]) -> R | None: ...
+
+    @overload
+    def sibling(self, urn: str | None, kind: str) -> RecordedResource | None: ...
+
+    def sibling(self, urn: str | None, kind: Any) -> Any:
         """Return the resource of a type that has the same parent as `urn`."""
         if (resource := self.get(urn)) is None:
             return None
         return next((other for other in self.of(kind) if other.parent == resource.parent), None)
+
+    def component(self, urn: str) -> ComponentRecord:
+        """Return a component's outputs, which are empty if the state lacks it."""
+        return (self.get(urn) or RecordedResource({})).read_as(ComponentRecord)
+
+    def with_dependencies(self, urns: Iterable[str]) -> set[str]:
+        """Add the resources that Pulumi can delete only after these."""
+        closure = set(urns)
+        for resource in reversed(self.resources):
+            if resource.urn in closure:
+                closure |= {resource.parent, *resource.needed_urns} - {""}
+        return closure
+
+    def with_dependents(self, targets: Sequence[str]) -> frozenset[str]:
+        """Return the resources that match the values of `--target`, and all that depend on them."""
+        urns = set[str]()
+        for resource in self.resources:
+            is_dependent = resource.parent in urns or not urns.isdisjoint(resource.needed_urns)
+            if is_dependent or matches_urn(targets, resource.urn):
+                urns.add(resource.urn)
+        return frozenset(urns)
 
     @property
     def pending(self) -> list[RecordedResource]:

@@ -14,23 +14,27 @@ from hcloud import Client
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner import api
-from oxide_components.cluster.state.deletion_scope import StateResource, with_dependencies
-from oxide_components.cluster.state.stack_objects import (
-    LOAD_BALANCER_NETWORK,
-    SERVER_NETWORK,
-    StackState,
+from oxide_components.cluster.state.records import (
+    HetznerRecord,
+    LoadBalancerNetworkRecord,
+    ServerNetworkRecord,
 )
+from oxide_components.cluster.state.resource import RecordedResource
+from oxide_components.cluster.state.stack_objects import StackState
 from oxide_components.errors import listed
 
 _SUBNET: Final = "hcloud:index/networkSubnet:NetworkSubnet"
 _RDNS: Final = "hcloud:index/rdns:Rdns"
 
-_ATTACHED: Final = {SERVER_NETWORK: api.SERVER, LOAD_BALANCER_NETWORK: api.LOAD_BALANCER}
+_ATTACHED: Final = {
+    ServerNetworkRecord.type_token: api.SERVER,
+    LoadBalancerNetworkRecord.type_token: api.LOAD_BALANCER,
+}
 
 _REFRESHED_RANGE: Final = "<nil>"
 """A refresh records this CIDR for a missing subnet. The subnet's deletion then succeeds."""
 
-_Objects = Mapping[tuple[str, str], Any]
+type _Objects = Mapping[tuple[str, str], Any]
 """The objects of a Hetzner project, by Pulumi type and ID."""
 
 
@@ -41,7 +45,7 @@ def missing_objects(client: Client, state: StackState, held_urns: Iterable[str])
     `held_urns` are the resources whose deletion waits for this check. Only their dependencies are
     checked, because the run itself may have deleted any other object.
     """
-    if not any(resource["type"] in api.KINDS for resource in state.resources):
+    if not state.of(*api.KINDS):
         return []
     with api.explained("the stack's resources"):
         objects = {
@@ -49,7 +53,7 @@ def missing_objects(client: Client, state: StackState, held_urns: Iterable[str])
             for type_token, kind in api.KINDS.items()
             for hetzner_object in api.listing(client, kind).get_all()
         }
-    names = _missing(state, objects, with_dependencies(held_urns, state.resources))
+    names = _missing(state, objects, state.with_dependencies(held_urns))
     if not names:
         return []
     return [
@@ -63,36 +67,36 @@ def _missing(state: StackState, objects: _Objects, urns: Set[str]) -> list[str]:
     names = (
         _name_if_missing(resource, objects)
         for resource in state.resources
-        if resource["urn"] in urns
-        and resource.get("provider") in providers
+        if resource.urn in urns
+        and resource.provider in providers
         and state.calls_provider(resource)
     )
     return sorted(filter(None, names))
 
 
-def _providers_of_project(state: StackState, objects: _Objects) -> set[str | None]:
+def _providers_of_project(state: StackState, objects: _Objects) -> set[str]:
     """
     Return the providers that have a resource among `objects`.
 
     Any other provider may use a different Hetzner project, or the token may be wrong. A refresh
     with a wrong token would remove existing objects from the state.
     """
-    recorded = {(resource["type"], resource.get("id")) for resource in state.resources}
+    recorded = {(resource.type, resource.id) for resource in state.resources}
 
-    def is_listed(resource: StateResource) -> bool:
-        if resource["type"] == _SUBNET:
+    def is_listed(resource: RecordedResource) -> bool:
+        if resource.type == _SUBNET:
             # A network from `network.id` is in the state only through its subnets.
-            network = (api.NETWORK, resource["id"].partition("-")[0])
+            network = (api.NETWORK, resource.id.partition("-")[0])
             return network in objects and network not in recorded
-        hetzner_object = objects.get((resource["type"], resource.get("id", "")))
+        hetzner_object = objects.get((resource.type, resource.id))
         return hetzner_object is not None and hetzner_object.name == _name(resource)
 
-    return {resource.get("provider") for resource in state.resources if is_listed(resource)}
+    return {resource.provider for resource in state.resources if is_listed(resource)}
 
 
-def _name_if_missing(resource: StateResource, objects: _Objects) -> str | None:
-    type_token = resource["type"]
-    id_ = resource.get("id", "")
+def _name_if_missing(resource: RecordedResource, objects: _Objects) -> str | None:
+    type_token = resource.type
+    id_ = resource.id
     owner_id, _, part = id_.partition("-")
     if type_token in (api.FIREWALL, api.SERVER, api.PLACEMENT_GROUP):
         exists = (type_token, id_) in objects
@@ -113,10 +117,9 @@ def _name_if_missing(resource: StateResource, objects: _Objects) -> str | None:
     return None
 
 
-def _name(resource: StateResource) -> str:
+def _name(resource: RecordedResource) -> str:
     """Return the name at Hetzner, or the ID if the state has the name only as a secret."""
-    name = resource.get("outputs", {}).get("name")
-    return name if isinstance(name, str) else str(resource["id"])
+    return resource.read_as(HetznerRecord).reported_name or resource.id
 
 
 def _has_address(server: BoundServer, address: str) -> bool:

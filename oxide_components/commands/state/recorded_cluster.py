@@ -6,6 +6,7 @@ from typing import Any, Final, cast
 
 from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.cluster.addons.addon_guard import CLOUD_CONTROLLER
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.advice import for_stack
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_CURRENT
@@ -81,6 +82,8 @@ class RecordedCluster:
         self.outputs = current_outputs(state.deployment, outputs)
         self.stack = state.stack
         self.deployment = state.deployment
+        self.state = State.of_export(state.deployment)
+        """The whole stack. `state.of(kind, cluster=name)` selects this cluster's resources."""
         self.accounts = state.accounts
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(state.names), "")

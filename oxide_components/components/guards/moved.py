@@ -9,6 +9,7 @@ from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account, account_of
 from oxide_components.clients.hetzner.api import KINDS, SERVER, Kind
 from oxide_components.cluster.state.in_program import alias_advice, recorded_state
+from oxide_components.cluster.state.records import HetznerRecord
 from oxide_components.common.facts.naming import node_name
 from oxide_components.common.mocked import is_offline
 from oxide_components.common.private_names import replace_output
@@ -46,11 +47,11 @@ def refuse_if_moved(
         # The ID of a resource that Pulumi replaces is unknown too.
         if not taken or await child.urn.future() in (state := await recorded_state()):
             return
-        for old, resource in state.items():
-            if resource["type"] == type_token and int(resource["outputs"].get("id") or 0) in taken:
+        for old in state.of(type_token):
+            if int(old.read_as(HetznerRecord).reported_id or 0) in taken:
                 raise pulumi.RunError(
                     f"{title_of(component)} would create the {kind} {wanted}, which this stack "
-                    f"already has. Nothing was changed. {alias_advice(state, old)}"
+                    f"already has. Nothing was changed. {alias_advice(state, old.urn)}"
                 )
 
     if pulumi.runtime.is_dry_run():
@@ -68,13 +69,9 @@ def unless_moved(component: pulumi.Resource, child_name: str) -> pulumi.Resource
 
     async def check(args: pulumi.ResourceHookArgs) -> None:
         state = await recorded_state()
-        for old, resource in state.items():
-            if (
-                old != args.urn
-                and resource["type"] == args.type
-                and old.endswith(f"::{child_name}")
-            ):
-                named_as_parent = old.removesuffix(child_name) + component.pulumi_resource_name
+        for old in state.of(args.type):
+            if old.urn != args.urn and old.urn.endswith(f"::{child_name}"):
+                named_as_parent = old.urn.removesuffix(child_name) + component.pulumi_resource_name
                 raise pulumi.RunError(
                     f"{title_of(component)} has a new parent, so Pulumi would delete {child_name} "
                     f"from the cluster. {alias_advice(state, named_as_parent)}"

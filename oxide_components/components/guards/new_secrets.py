@@ -1,20 +1,18 @@
 """Rejects new machine secrets for an existing cluster, whose nodes would not accept them."""
 
-from typing import Any, Final
-
 import pulumi
 
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.cluster.hetzner.ownership import belongs
-from oxide_components.cluster.state.in_program import State, alias_advice, recorded_state
+from oxide_components.cluster.state.in_program import alias_advice, recorded_state
+from oxide_components.cluster.state.records import TalosSecretsRecord
+from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.state import State
 from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.rotation import PAGE
 from oxide_components.engine.component import title_of
-from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 
 from .moved import existing
-
-_SECRETS: Final = "talos:machine/secrets:Secrets"
 
 
 def unless_running(
@@ -40,8 +38,8 @@ async def _refusal(
     if is_new and not is_restored:
         return None
     state = await recorded_state()
-    names = [bootstrap["cluster_name"] for bootstrap in _outputs(state, Bootstrap.type_token)]
-    names += [(server.get("labels") or {}).get(LABEL_CLUSTER) for server in _outputs(state, SERVER)]
+    names = [bootstrap.cluster_name for bootstrap in state.of(ResourceType.BOOTSTRAP)]
+    names += [server.labels.get(LABEL_CLUSTER, "") for server in state.of(SERVER)]
     if cluster_name not in names:
         return None
     return (
@@ -55,20 +53,11 @@ def _advice(state: State, urn: str, cluster_name: str) -> str:
     if urn in state:
         return f"Do not replace the secrets. To rotate the CAs, see {PAGE}"
     # The cluster's resources have the Talos CA in their talosconfig, or as a rotation's old CA.
-    own = str(
-        [outputs for outputs in _outputs(state) if outputs.get("cluster_name") == cluster_name]
-    )
-    for old, resource in state.items():
-        if (
-            resource["type"] == _SECRETS
-            and resource["outputs"]["clientConfiguration"]["caCertificate"] in own
-        ):
-            return alias_advice(state, old)
+    own = [resource for resource in state.resources if resource.cluster_name == cluster_name]
+    for old in state.of(TalosSecretsRecord):
+        if old.ca_certificate and any(resource.mentions(old.ca_certificate) for resource in own):
+            return alias_advice(state, old.urn)
     return (
         "The current secrets are missing from the state. Restore it (docs/backups.md, 'The "
         "state'), or finish the `pulumi destroy` that has removed them"
     )
-
-
-def _outputs(state: State, kind: str = "") -> list[Any]:
-    return [resource["outputs"] for resource in state.values() if kind in ("", resource["type"])]

@@ -13,9 +13,8 @@ import pulumi
 from pulumi.runtime import get_root_resource
 
 from oxide_components.cluster.state.in_program import recorded_state
-from oxide_components.common.mocked import is_offline
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.engine.program_data import program_data
-from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
 
 
 def watch_provider_dependencies() -> None:
@@ -63,13 +62,12 @@ class _ComponentTree:
     async def _existing(self, components: Sequence[pulumi.Resource]) -> list[pulumi.Resource]:
         """Wait for all resources of the components, and return those that the state has."""
         # Unlike an unknown ID, the state gives the preview and the update the same answer.
-        state = {} if is_offline() else await recorded_state()
+        state = await recorded_state()
         resources = [resource for component in components for resource in self._below(component)]
         urns = {resource: await resource.urn.future() for resource in resources}
         recorded = [resource for resource in resources if urns[resource] in state]
         # Until a cluster is complete, `--continue-on-error` must skip the provider after a failure.
-        is_complete = any(entry["type"] == KubernetesVersion.type_token for entry in state.values())
-        return recorded if is_complete else resources
+        return recorded if state.of(ResourceType.KUBERNETES_VERSION) else resources
 
     def _below(self, component: pulumi.Resource) -> Iterator[pulumi.Resource]:
         for child in self._children[component]:

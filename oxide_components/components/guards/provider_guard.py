@@ -3,11 +3,13 @@ Keeps Pulumi from replacing the objects of a program's own Kubernetes provider.
 
 The provider takes a kubeconfig with a new address or CA for another cluster, unless its
 `clusterIdentifier` is the same before and after the update. Adding or removing the identifier
-replaces nothing only if the kubeconfig stays. Changing it always replaces.
+replaces nothing only if the kubeconfig stays. Changing it always replaces. `_Step` is the
+resulting protocol.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Any
 
 import pulumi
@@ -18,13 +20,17 @@ from oxide_components.clients.kubernetes.kubeconfig import (
     is_for_cluster,
     trusts_ca_of,
 )
-from oxide_components.cluster.state.in_program import State, recorded_state
+from oxide_components.cluster.state.in_program import recorded_state
+from oxide_components.cluster.state.records import (
+    AuthoritiesRecord,
+    IdentityRecord,
+    KubeconfigOutput,
+    KubernetesProviderRecord,
+)
+from oxide_components.cluster.state.state import State
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
-from oxide_components.common.mocked import is_offline
 from oxide_components.engine.component import secret_after
 from oxide_components.errors import listed
-from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.rotation.authorities import Authorities
 
 _IDENTIFIER = "clusterIdentifier"
 
@@ -45,6 +51,14 @@ class GuardedCluster:
 class _ProviderInputs:
     kubeconfig: pulumi.Output[str]
     identifier: pulumi.Input[str] | None
+
+
+class _Step(Enum):
+    """What one update does to a provider. The first two steps keep its previous kubeconfig."""
+
+    REMOVE_IDENTIFIER = auto()
+    ADD_IDENTIFIER = auto()
+    USE_KUBECONFIG = auto()
 
 
 class ProviderGuard:
@@ -68,7 +82,7 @@ class ProviderGuard:
         self,
         plane: pulumi.Resource,
         cluster: GuardedCluster,
-        output: str,
+        output: KubeconfigOutput,
         value: pulumi.Output[str],
     ) -> pulumi.Output[str]:
         """Return the kubeconfig to give to the program as this `output` of the `ControlPlane`."""
@@ -83,15 +97,15 @@ class ProviderGuard:
         self,
         plane: pulumi.Resource,
         cluster: GuardedCluster,
-        output: str,
+        output: KubeconfigOutput,
         value: pulumi.Output[str],
     ) -> Any:
         """Keep the previous kubeconfig while a provider that `watch` cannot see relies on it."""
         urn = str(await plane.urn.future())
         if self._sees_all_providers(urn):
             return value
-        state = await _state()
-        previous = _outputs(state, urn).get(output, "")
+        state = await recorded_state()
+        previous = state.component(urn).kubeconfig(output)
         providers = _unidentified_providers(state, previous)
         wanted = await value.future()
         if not providers or has_same_target(previous, wanted or ""):
@@ -110,12 +124,12 @@ class ProviderGuard:
         urn = str(await plane.urn.future())
         if self._sees_all_providers(urn):
             return
-        state = await _state()
+        state = await recorded_state()
         current = _recorded_generation(state, name)
+        recorded = state.component(urn)
         providers = {
-            provider
-            for output in ("kubeconfig", "provider_kubeconfig")
-            for provider in _unidentified_providers(state, _outputs(state, urn).get(output, ""))
+            *_unidentified_providers(state, recorded.kubeconfig("kubeconfig")),
+            *_unidentified_providers(state, recorded.kubeconfig("provider_kubeconfig")),
         }
         if providers and generation > current:
             raise pulumi.RunError(
@@ -171,46 +185,45 @@ class ProviderGuard:
         chosen = pulumi.Output.from_input(given.identifier)
         identifier = chosen.apply(lambda text: text or cluster.name)
         urn = await pulumi.create_urn(args.name, args.type_, args.opts.parent).future()
-        recorded = _outputs(await _state(), str(urn))
-        previous = recorded.get("kubeconfig", "")
-        has_identifier = recorded.get(_IDENTIFIER) == await identifier.future()
-        if has_identifier or not await cluster.owns(previous):
+        providers = (await recorded_state()).of(KubernetesProviderRecord)
+        recorded = next((provider for provider in providers if provider.urn == urn), None)
+        previous = recorded.kubeconfig if recorded else ""
+        step = await _next_step(cluster, recorded, await identifier.future())
+        if step == _Step.USE_KUBECONFIG:
             return _ProviderInputs(given.kubeconfig, identifier)
-        if _IDENTIFIER in recorded or wanted not in (None, previous):
+        if step == _Step.REMOVE_IDENTIFIER or wanted not in (None, previous):
             pulumi.log.warn(
                 f"the Kubernetes provider {args.name} gets its new settings in two updates, so "
                 "that Pulumi does not replace its objects. Run `pulumi up` once more after this one"
             )
-        # This update removes a different identifier, and the next adds the new one.
-        next_identifier = None if _IDENTIFIER in recorded else identifier
-        return _ProviderInputs(secret_after([*sources], previous), next_identifier)
+        kept = secret_after([*sources], previous)
+        return _ProviderInputs(kept, identifier if step == _Step.ADD_IDENTIFIER else None)
 
 
-async def _state() -> State:
-    return {} if is_offline() else await recorded_state()
-
-
-def _outputs(state: State, urn: str) -> Mapping[str, Any]:
-    outputs: Mapping[str, Any] = state[urn]["outputs"] if urn in state else {}
-    return outputs
+async def _next_step(
+    cluster: GuardedCluster, recorded: KubernetesProviderRecord | None, identifier: str | None
+) -> _Step:
+    if recorded is None or recorded.identifier == identifier:
+        return _Step.USE_KUBECONFIG
+    if not await cluster.owns(recorded.kubeconfig):
+        # The provider was for another cluster, so its objects must be replaced.
+        return _Step.USE_KUBECONFIG
+    return _Step.ADD_IDENTIFIER if recorded.identifier is None else _Step.REMOVE_IDENTIFIER
 
 
 def _recorded_generation(state: State, cluster_name: str) -> int:
-    generations = [
-        int(resource["outputs"].get("generation") or 1)
-        for resource in state.values()
-        if resource["type"] in (ClusterIdentity.type_token, Authorities.type_token)
-        and resource["outputs"].get("cluster_name") == cluster_name
+    records: list[IdentityRecord | AuthoritiesRecord] = [
+        *state.of(IdentityRecord),
+        *state.of(AuthoritiesRecord),
     ]
-    return max(generations, default=1)
+    generations = (record.generation for record in records if record.cluster_name == cluster_name)
+    return int(max(generations, default=1))
 
 
 def _unidentified_providers(state: State, kubeconfig: str) -> list[str]:
     """Return the names of the providers that use this kubeconfig without an identifier."""
     return [
-        urn.rpartition("::")[2]
-        for urn, resource in state.items()
-        if resource["type"] == KUBERNETES_PROVIDER
-        and _IDENTIFIER not in resource["outputs"]
-        and has_same_target(resource["outputs"].get("kubeconfig", ""), kubeconfig)
+        provider.name
+        for provider in state.of(KubernetesProviderRecord)
+        if provider.identifier is None and has_same_target(provider.kubeconfig, kubeconfig)
     ]

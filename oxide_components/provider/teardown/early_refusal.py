@@ -7,35 +7,30 @@ token also drops the cluster. The provider's `Configure` comes earlier, although
 Pulumi do not wait for its result.
 """
 
-import json
 import shlex
 from pathlib import Path
 from typing import Final
 
-from oxide_components.cluster.state.deletion_scope import (
-    StateResource,
-    provider_of,
-    with_dependencies,
-)
-from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, StackState, read_stack_state
+from oxide_components.cluster.state.records import GuardRecord
+from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.stack_objects import StackState, read_stack_state
 from oxide_components.cluster.storage.kept_volumes import withdrawn_deletion_refusal
 from oxide_components.cluster.teardown.obstacles import (
     DestroyGuardProps,
     destroy_refusal,
     with_state_advice,
 )
-from oxide_components.cluster.teardown.own_providers import API_GATE, own_provider_refusal
+from oxide_components.cluster.teardown.own_providers import own_provider_refusal
 from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
-from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.command_line import EngineCommand, engine_command
-from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
-from .destroy_guard import DestroyGuard
-
-_CHECKS: Final = {CLOUD_CLEANUP: withdrawn_deletion_refusal, API_GATE: own_provider_refusal}
+_CHECKS: Final = {
+    ResourceType.CLOUD_CLEANUP: withdrawn_deletion_refusal,
+    ResourceType.API_GATE: own_provider_refusal,
+}
 
 
 def check_destroy(provider_urn: str, run: Run) -> None:
@@ -45,9 +40,9 @@ def check_destroy(provider_urn: str, run: Run) -> None:
     state = read_stack_state(provider_urn)
     _check_guard(command, state, provider_urn, run)
     # A partial destroy has deleted the guard, and these checks are still needed.
-    for resource in state.resources:
-        check = _CHECKS.get(resource["type"]) if provider_of(resource) == provider_urn else None
-        if check and (refusal := check(resource, state, run)):
+    for resource in state.of(*_CHECKS):
+        check = _CHECKS[ResourceType(resource.type)]
+        if resource.provider_urn == provider_urn and (refusal := check(resource, state, run)):
             raise OxideError(refusal)
 
 
@@ -56,32 +51,32 @@ def _check_guard(command: EngineCommand, state: StackState, provider_urn: str, r
     if guard is None:
         return
     # Components and providers have no provider, and their deletion loses nothing.
-    has_unguarded = any(resource.get("provider") for resource in state.unguarded_by(guard["urn"]))
+    has_unguarded = any(resource.provider for resource in state.unguarded_by(guard.urn))
     will_refresh = _refreshes(command)
     if not (has_unguarded or will_refresh):
         return
     refusal = _protection_refusal(command, state, guard, run) if has_unguarded else None
-    if not refusal and (props := _readable_props(guard, run)):
+    if not refusal and (props := guard.readable_props(DestroyGuardProps, run)):
         refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=will_refresh)
     if refusal:
-        raise OxideError(with_state_advice(refusal, state, guard["urn"]))
+        raise OxideError(with_state_advice(refusal, state, guard.urn))
 
 
 def _refreshes(command: EngineCommand) -> bool:
     return always_refreshes(Path.cwd()) if command.refreshes is None else command.refreshes
 
 
-def _deleted_guard(state: StackState, provider_urn: str) -> StateResource | None:
-    for resource in state.resources:
-        if provider_of(resource) == provider_urn and resource["type"] == DestroyGuard.type_token:
+def _deleted_guard(state: StackState, provider_urn: str) -> GuardRecord | None:
+    for guard in state.of(GuardRecord):
+        if guard.provider_urn == provider_urn:
             # If `--exclude` keeps the guard's component, Pulumi may keep the guard too.
-            is_certain = state.scope.is_certain or resource.get("parent") in state.scope.urns
-            return resource if is_certain and resource["urn"] in state.scope.urns else None
+            is_certain = state.scope.is_certain or guard.parent in state.scope.urns
+            return guard if is_certain and guard.urn in state.scope.urns else None
     return None
 
 
 def _protection_refusal(
-    command: EngineCommand, state: StackState, guard: StateResource, run: Run
+    command: EngineCommand, state: StackState, guard: GuardRecord, run: Run
 ) -> str | None:
     if command.ignores_protection:
         return None
@@ -90,7 +85,7 @@ def _protection_refusal(
     if is_left_to_preview and _refreshes(command):
         # A refresh also takes `run.is_protected` from the state.
         return None
-    if run.is_protected and (guard.get("protect") or command.runs_program):
+    if run.is_protected and (guard.is_protected or command.runs_program):
         return (
             "Nothing was deleted, because the cluster has deletion protection. To disable it, set "
             "deletionProtection to false and run `pulumi up`. If the cluster is down, see "
@@ -101,9 +96,9 @@ def _protection_refusal(
 
 def _protected_resources_refusal(command: EngineCommand, state: StackState) -> str | None:
     protected = [
-        resource["urn"]
+        resource.urn
         for resource in state.resources
-        if resource.get("protect") and resource["urn"] in state.scope.urns
+        if resource.is_protected and resource.urn in state.scope.urns
     ]
     if command.runs_program:
         # The program has disabled the protection that the state still has for the cluster.
@@ -112,18 +107,10 @@ def _protected_resources_refusal(command: EngineCommand, state: StackState) -> s
         return None
     sentences = ["Nothing was deleted, because the stack has protected resources"]
     # The option would otherwise keep a cluster, and delete its applications.
-    if not any(map(is_in_oxide, with_dependencies(protected, state.resources))):
+    if not any(map(is_in_oxide, state.with_dependencies(protected))):
         sentences.append("To keep them, run `pulumi destroy --exclude-protected`")
     unprotect = f"pulumi state unprotect {shlex.join(protected)}"
     sentences.append(f"To let a destroy delete them and their data, run `{unprotect}`")
     if command.runs_program:
         sentences.append("Also remove their `protect` option, or the destroy stops halfway")
     return ". ".join(sentences)
-
-
-def _readable_props(guard: StateResource, run: Run) -> DestroyGuardProps | None:
-    """Return None if the checks need a value that the exported state has only encrypted."""
-    values = {**guard.get("outputs", {}), **guard["inputs"], "history": ""}
-    if any(signature in json.dumps(values) for signature in SECRET_SIGNATURE):
-        return None
-    return load(DestroyGuardProps, {**values, "urn": guard["urn"], "run": run})

@@ -45,8 +45,8 @@ def _problems(props: Properties) -> list[str]:
 def _own_deletions(state: StackState, urn: str | None) -> list[str]:
     """Return the URNs that the provider of `urn`, which is this process, will delete."""
     deleted = filter(state.calls_provider, state.resources)
-    providers = {resource["urn"]: resource.get("provider") for resource in deleted}
-    return [other for other, provider in providers.items() if provider == providers.get(urn)]
+    providers = {resource.urn: resource.provider for resource in deleted}
+    return [other for other, provider in providers.items() if provider == providers.get(urn or "")]
 
 
 check_deletion = UnguardedDestroy().check

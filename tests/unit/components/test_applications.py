@@ -12,6 +12,7 @@ from oxide_components.clients.kubernetes.kubeconfig import credentials
 from oxide_components.components import applications
 from tests.support.composed_cluster import ADMINS, compose, declare_control_plane
 from tests.support.kubeconfigs import RAW
+from tests.support.states import program_state
 
 PROVIDER = "pulumi:providers:kubernetes"
 
@@ -84,7 +85,7 @@ def state(monkeypatch):
     resources = {}
 
     async def recorded_state():
-        return resources
+        return program_state(resources)
 
     monkeypatch.setattr(applications, "is_offline", lambda: False)
     monkeypatch.setattr(applications, "recorded_state", recorded_state)

@@ -10,6 +10,7 @@ from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, 
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.components import previewed_kubeconfig
 from tests.support.kubeconfigs import CONTROL_PLANES, RAW
+from tests.support.states import program_state
 
 RECORDED = external_kubeconfig(RAW, "c", CONTROL_PLANES, None)
 ELSEWHERE = with_server(RECORDED, "https://192.0.2.99:6443")
@@ -26,7 +27,7 @@ def previewed(monkeypatch):
         results = []
 
         async def recorded_state():
-            return state
+            return program_state(state)
 
         async def observe(plane):
             urn = await plane.urn.future()

@@ -4,6 +4,7 @@ import pytest
 
 from oxide_components.cluster.state.deletion_scope import deletion_scope
 from oxide_components.engine.command_line import parse_command
+from tests.support.states import state_of
 
 STATE = [
     {"urn": "provider"},
@@ -34,13 +35,13 @@ EVERYTHING = "provider cluster network subnet database bastion record"
 def test_target_and_exclude_options_limit_the_deletion_scope(
     command: str, deleted: str, *, is_certain: bool
 ) -> None:
-    scope = deletion_scope(parse_command(["pulumi", *command.split()]), STATE)
+    scope = deletion_scope(parse_command(["pulumi", *command.split()]), state_of(*STATE))
 
     assert (scope.urns, scope.is_certain) == (set(deleted.split()), is_certain)
 
 
 def test_the_scope_is_uncertain_if_a_kept_resource_depends_on_a_component() -> None:
-    state = [*STATE, {"urn": "app", "dependencies": ["cluster"]}]
+    state = state_of(*STATE, {"urn": "app", "dependencies": ["cluster"]})
 
     assert not deletion_scope(parse_command(["pulumi", "destroy", "-x", "app"]), state).is_certain
 
@@ -48,7 +49,10 @@ def test_the_scope_is_uncertain_if_a_kept_resource_depends_on_a_component() -> N
 def test_a_variable_applies_unless_its_option_is_given(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PULUMI_OPTION_TARGET", "subnet,record")
 
-    assert deletion_scope(parse_command(["pulumi", "destroy"]), STATE).urns == {"subnet", "record"}
-    assert deletion_scope(parse_command(["pulumi", "destroy", "-t", "database"]), STATE).urns == {
-        "database"
+    assert deletion_scope(parse_command(["pulumi", "destroy"]), state_of(*STATE)).urns == {
+        "subnet",
+        "record",
     }
+    assert deletion_scope(
+        parse_command(["pulumi", "destroy", "-t", "database"]), state_of(*STATE)
+    ).urns == {"database"}

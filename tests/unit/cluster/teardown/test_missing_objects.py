@@ -11,6 +11,7 @@ from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.state import stack_objects
+from oxide_components.cluster.state.records import ServerNetworkRecord
 from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
 from oxide_components.provider.teardown import unguarded_destroy
@@ -78,7 +79,7 @@ def test_a_missing_attachment_or_ip_is_reported_only_while_its_server_exists(sta
     network = stack.network
     server = new_server(stack.cloud, "node", networks=[network])
     stack.add(SUBNET, f"{network.id}-10.0.0.0/24")
-    stack.add(stack_objects.SERVER_NETWORK, f"{server.id}-{network.id}")
+    stack.add(ServerNetworkRecord.type_token, f"{server.id}-{network.id}")
     stack.add(RDNS, f"s-{server.id}-{server.public_net.ipv4.ip}")
     stack.add(RDNS, f"s-{server.id}-{server.public_net.ipv6.network}1")
     assert stack.refusal() == ""

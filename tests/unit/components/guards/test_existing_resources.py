@@ -10,10 +10,12 @@ from pulumi.runtime import mocks
 from pulumi.runtime.mocks import MockMonitor
 
 from oxide_components.clients.hetzner.api import NETWORK
+from oxide_components.cluster.state import in_program
 from oxide_components.cluster.state.in_program import recorded_state
 from oxide_components.components.guards import moved, new_secrets
 from tests.support.failed_program import finish_requests
 from tests.support.recording import prepare, run_program, shared_loop
+from tests.support.states import program_state
 
 SECRETS = "talos:machine/secrets:Secrets"
 COMPONENT = "oxide:index:Part"
@@ -40,7 +42,9 @@ def state(monkeypatch):
         "bootstrap": {"type": "oxide:index:Bootstrap", "outputs": bootstrap},
     }
     for guard in (moved, new_secrets):
-        monkeypatch.setattr(guard, "recorded_state", AsyncMock(return_value=resources))
+        monkeypatch.setattr(
+            guard, "recorded_state", AsyncMock(side_effect=lambda: program_state(resources))
+        )
     return resources
 
 
@@ -147,7 +151,8 @@ def test_an_unreadable_state_is_a_warning(monkeypatch):
     warnings = []
     monkeypatch.setattr(MockMonitor, "Invoke", Mock(side_effect=OSError("denied")))
     monkeypatch.setattr(pulumi.log, "warn", warnings.append)
+    monkeypatch.setattr(in_program, "is_offline", lambda: False)
     prepare()
 
-    assert shared_loop().run_until_complete(recorded_state()) == {}
+    assert shared_loop().run_until_complete(recorded_state()).resources == []
     assert warnings[0].endswith("denied")

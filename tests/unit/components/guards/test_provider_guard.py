@@ -13,6 +13,7 @@ from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.components.guards import provider_guard
 from tests.support.composed_cluster import ADMINS, compose, declare_control_plane
 from tests.support.kubeconfigs import CONTROL_PLANES, RAW
+from tests.support.states import program_state
 
 OTHER_CLUSTERS = external_kubeconfig(RAW.replace("Y2E=", "b3RoZXI="), "other", CONTROL_PLANES, None)
 
@@ -36,9 +37,8 @@ def state(monkeypatch) -> dict[str, Any]:
     resources: dict[str, Any] = {}
 
     async def recorded_state():
-        return resources
+        return program_state(resources)
 
-    monkeypatch.setattr(provider_guard, "is_offline", lambda: False)
     monkeypatch.setattr(provider_guard, "recorded_state", recorded_state)
     return resources
 
@@ -180,7 +180,7 @@ def test_a_provider_that_oxide_cannot_see_holds_the_kubeconfig_until_it_has_an_i
 
 
 def test_a_program_without_a_provider_of_its_own_does_not_read_the_state(monkeypatch):
-    monkeypatch.setattr(provider_guard, "_state", None)
+    monkeypatch.setattr(provider_guard, "recorded_state", None)
 
     testing.run(lambda: (_cluster(), compose("b")))
 
