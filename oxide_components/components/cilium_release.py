@@ -16,7 +16,8 @@ import pulumi_kubernetes as kubernetes
 import pulumi_kubernetes.meta.v1.outputs
 
 from oxide_components.cluster.addons.definitions import once_defined
-from oxide_components.cluster.addons.gateway_crds import GatewayApiProps, digest
+from oxide_components.cluster.addons.gateway_crds import GatewayApiProps
+from oxide_components.cluster.addons.gateway_source import digest
 from oxide_components.cluster.addons.metadata_policy import metadata_rules
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.versions import gateway_api_of

@@ -7,7 +7,7 @@ from requests import RequestException
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.talos.config_errors import Rejection
 from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.cluster.addons import gateway_crds
+from oxide_components.cluster.addons import gateway_source
 from oxide_components.cluster.machine_config import config_validation
 from oxide_components.cluster.machine_config.config_masks import Masks
 from oxide_components.cluster.rotation.keyring import Keyring
@@ -170,9 +170,9 @@ def test_a_failed_download_of_crds_shows_no_part_of_the_login(monkeypatch):
     def fail(*_, **__):
         raise OSError("invalid port 'planted'")
 
-    monkeypatch.setattr(gateway_crds, "download", fail)
+    monkeypatch.setattr(gateway_source, "download", fail)
 
-    error = _error_of(gateway_crds.definitions, "", f"{URL}/crds.yaml#sha256={'0' * 64}", None)
+    error = _error_of(gateway_source.definitions, "", f"{URL}/crds.yaml#sha256={'0' * 64}", None)
 
     assert error.startswith(MASKED_URL)
     assert "planted" not in error

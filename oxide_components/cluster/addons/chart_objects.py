@@ -6,7 +6,11 @@ from dataclasses import field
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.helm_history import NAMESPACE, is_owned
+from oxide_components.clients.kubernetes.helm_history import (
+    NAMESPACE,
+    HelmHistory,
+    is_owned,
+)
 from oxide_components.clients.kubernetes.kinds import ClusterRoleBinding
 from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.clients.kubernetes.volumes import StorageClass
@@ -108,7 +112,9 @@ def chart_objects(
         )
 
 
-def conflicts(api: KubernetesApi, release: str, objects: Iterable[ChartObject]) -> Iterator[str]:
+def _release_conflicts(
+    api: KubernetesApi, release: str, objects: Iterable[ChartObject]
+) -> Iterator[str]:
     """Yield an error for the objects in the cluster that Helm could not take over or update."""
     if release == APPROVER_BINDING.release:
         yield from _approver_conflicts(api)
@@ -169,3 +175,15 @@ def _immutable_fields_of(storage_class: StorageClass) -> str:
 
 def _immutable(reclaim_policy: object, parameters: object) -> str:
     return json.dumps([reclaim_policy or "Delete", parameters or {}], sort_keys=True)
+
+
+def conflicts(
+    api: KubernetesApi, objects: Sequence[ChartObject], *, is_first_check: bool
+) -> list[str]:
+    errors: list[str] = []
+    for release in dict.fromkeys(wanted.release for wanted in objects):
+        # Never reject an add-on that an earlier release of Oxide has installed.
+        if not (is_first_check and HelmHistory(api, release).newest()):
+            of_release = (resource for resource in objects if resource.release == release)
+            errors += _release_conflicts(api, release, of_release)
+    return errors

@@ -1,9 +1,12 @@
 """Finds the Helm values that create custom resources whose CRDs Oxide does not install."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.common.formats.paths import as_text
+from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import record
 from oxide_components.settings.policy import only_warns
 
@@ -54,3 +57,10 @@ def needed_crds(path: str, values: Mapping[str, Any]) -> Iterator[NeededCrd]:
         elif crd := _CRDS.get((f"{parent}.{key}", as_text(value))):
             name, source = crd
             yield NeededCrd(setting=f"{path}.{key}", value=as_text(value), name=name, source=source)
+
+
+def warn_of_missing(api: KubernetesApi, crds: Sequence[NeededCrd], urn: str | None) -> None:
+    """Report the CRDs that are missing. Only warn, because the same program may install the CRD."""
+    for crd in crds:
+        if api.get(CustomResourceDefinition, crd.name) is None:
+            log_warning(urn, crd.warning(is_new_cluster=False))

@@ -3,7 +3,8 @@
 import json
 from dataclasses import fields
 
-from oxide_components.cluster.addons.gateway_crds import new_cluster_reason, unavailable_reason
+from oxide_components.cluster.addons.gateway_crds import new_cluster_reason
+from oxide_components.cluster.addons.gateway_source import unavailable_reason
 from oxide_components.cluster.hetzner.conflicts import conflicts
 from oxide_components.cluster.nodes.omitted_pools import is_composed, omission_refusal
 from oxide_components.common.facts.versions import gateway_api_of

@@ -5,10 +5,10 @@ from typing import Any, Final
 import pulumi
 import pulumi_kubernetes as kubernetes
 
+from oxide_components.cluster.addons.cloud_controller import UNINITIALISED
 from oxide_components.common.facts.naming import CERTIFICATE_APPROVER
 from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEGED
 from oxide_components.common.facts.versions import CERTIFICATE_APPROVER_IMAGE
-from oxide_components.provider.addons.cloud_nodes import UNINITIALISED
 
 from .objects import READ, TOLERATIONS, bound_role, may, named
 from .rollouts import Rollouts

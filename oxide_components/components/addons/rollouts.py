@@ -7,15 +7,11 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.addons.rollout import RolloutProps
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
-from oxide_components.provider.addons.rollout import (
-    Rollout,
-    RolloutBaseline,
-    RolloutBaselineProps,
-    RolloutProps,
-)
+from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline, RolloutBaselineProps
 from oxide_components.settings.cluster_config import ClusterConfig
 
 from .credentials import fingerprint

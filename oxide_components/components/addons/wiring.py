@@ -15,6 +15,7 @@ from oxide_components.cluster.addons.chart_objects import (
     ChartObject,
     chart_objects,
 )
+from oxide_components.cluster.addons.cloud_controller import CloudNodesProps
 from oxide_components.cluster.addons.needed_crds import needed_crds
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts import versions
@@ -34,7 +35,7 @@ from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import reads_stack
 from oxide_components.own_command import spelled
-from oxide_components.provider.addons.cloud_nodes import CloudNodes, CloudNodesProps
+from oxide_components.provider.addons.cloud_nodes import CloudNodes
 from oxide_components.provider.addons.existing_classes import ExistingClasses, ExistingClassesProps
 from oxide_components.provider.addons.random_secrets import Passphrase, PassphraseProps
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftProps

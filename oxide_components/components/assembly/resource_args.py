@@ -6,7 +6,7 @@ from typing import Any, cast
 
 import pulumi
 
-from oxide_components.cluster.addons.gateway_crds import crd_source
+from oxide_components.cluster.addons.gateway_source import crd_source
 from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.machine_config.config_validation import (
     packed_profiles,

@@ -11,7 +11,9 @@ import pulumi
 
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.cluster.hetzner.ownership import stack_label
+from oxide_components.cluster.rotation.end_of_pass import RotationPassProps
 from oxide_components.cluster.rotation.keyring import AUTHORITIES, Keyring
+from oxide_components.cluster.rotation.next_pass import AuthoritiesProps, first_keyring
 from oxide_components.common.facts.rotation import Stage
 from oxide_components.components.machine_config.provider_functions import (
     ClientConfiguration,
@@ -23,12 +25,8 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.rotation.authorities import (
-    Authorities,
-    AuthoritiesProps,
-    first_keyring,
-)
-from oxide_components.provider.rotation.rotation_pass import RotationPass, RotationPassProps
+from oxide_components.provider.rotation.authorities import Authorities
+from oxide_components.provider.rotation.rotation_pass import RotationPass
 from oxide_components.settings.cluster_config import ClusterConfig
 
 

@@ -8,10 +8,12 @@ from oxide_components.cluster.addons.definitions import missing_reason
 from oxide_components.cluster.addons.gateway_crds import (
     GatewayApiProps,
     apply_or_keep,
-    crd_source,
-    definitions,
     denied_reason,
     outdated_reason,
+)
+from oxide_components.cluster.addons.gateway_source import (
+    crd_source,
+    definitions,
     unavailable_reason,
 )
 from oxide_components.common.process.progress import log_info, log_warning, wait_until

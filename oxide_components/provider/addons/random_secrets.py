@@ -4,19 +4,17 @@ volumes, and Cilium's IPsec key.
 """
 
 import secrets
-from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 
 import pulumi
-from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes import kinds
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.volumes import PersistentVolume
-from oxide_components.cluster.addons.addon_guard import uses_passphrase
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, read_stack_state
+from oxide_components.cluster.storage.encrypted_volumes import (
+    dependent_volumes,
+)
 from oxide_components.cluster.storage.kept_volumes import (
     deletes_volumes,
     deletion_advice,
@@ -94,7 +92,7 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
             return
         volumes = Project.of(props.run, cluster).volumes(int(network_id))
         if props.run.is_update:
-            kept = _dependent_volumes(volumes, props.kubeconfig or "")
+            kept = dependent_volumes(volumes, props.kubeconfig or "")
         else:
             delete_volumes = deletes_volumes(state, props.urn, default=props.delete_volumes)
             kept = kept_volumes(volumes, delete_volumes=delete_volumes)
@@ -102,28 +100,6 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
             if not props.run.is_update:
                 refusal += deletion_advice(kept, state, props.urn, props.run)
             raise OxideError(f"{refusal}. Then run the same command again")
-
-
-def passphrase_loss(project: Project, kubeconfig: str, urn: str | None) -> str | None:
-    """Report before an update what the deletion of `Passphrase` would refuse at its end."""
-    links = (link for server in project.servers() for link in server.private_net or ())
-    network_ids = {link.network.id for link in links}
-    volumes = [volume for network_id in network_ids for volume in project.volumes(network_id)]
-    kept = _dependent_volumes(volumes, kubeconfig)
-    return passphrase_refusal(kept, project.cluster, read_stack_state(urn)) if kept else None
-
-
-def _dependent_volumes(volumes: Sequence[BoundVolume], kubeconfig: str) -> list[BoundVolume]:
-    """Omit the volumes whose PersistentVolumes do not use the passphrase."""
-    independent = _independent_volumes(kubeconfig) if volumes else set()
-    return [volume for volume in volumes if str(volume.id) not in independent]
-
-
-def _independent_volumes(kubeconfig: str) -> set[str]:
-    with suppress(OxideError):
-        volumes = KubernetesApi(kubeconfig).all(PersistentVolume)
-        return {volume.volume_handle for volume in volumes if not uses_passphrase(volume)}
-    return set()
 
 
 class Passphrase(

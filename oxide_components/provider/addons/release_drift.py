@@ -9,13 +9,12 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import HelmHistory, Revision
-from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.clients.kubernetes.release_objects import (
     ReleaseObject,
     release_objects,
 )
 from oxide_components.cluster.addons.chart_objects import ChartObject, conflicts
-from oxide_components.cluster.addons.needed_crds import NeededCrd
+from oxide_components.cluster.addons.needed_crds import NeededCrd, warn_of_missing
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
@@ -70,8 +69,8 @@ class ReleaseDriftLifeCycle(LifeCycle[ReleaseDriftProps]):
             # An unreachable cluster must not block the update that repairs it.
             with suppress(OxideError):
                 api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
-                _warn_of_missing(api, crds, news.urn)
-                return _conflicts(api, objects, is_first_check=olds is None)
+                warn_of_missing(api, crds, news.urn)
+                return conflicts(api, objects, is_first_check=olds is None)
         return []
 
     def read(self, props: ReleaseDriftProps) -> ReleaseDriftProps:
@@ -142,25 +141,6 @@ def _new_objects(olds: ReleaseDriftProps | None, news: ReleaseDriftProps) -> lis
     if olds.objects is None:
         return [wanted for wanted in news.objects if wanted.release not in olds.releases]
     return [wanted for wanted in news.objects if wanted not in olds.objects]
-
-
-def _warn_of_missing(api: KubernetesApi, crds: Sequence[NeededCrd], urn: str | None) -> None:
-    """Report the CRDs that are missing. Only warn, because the same program may install the CRD."""
-    for crd in crds:
-        if api.get(CustomResourceDefinition, crd.name) is None:
-            log_warning(urn, crd.warning(is_new_cluster=False))
-
-
-def _conflicts(
-    api: KubernetesApi, objects: Sequence[ChartObject], *, is_first_check: bool
-) -> list[str]:
-    errors: list[str] = []
-    for release in dict.fromkeys(wanted.release for wanted in objects):
-        # Never reject an add-on that an earlier release of Oxide has installed.
-        if not (is_first_check and HelmHistory(api, release).newest()):
-            of_release = (resource for resource in objects if resource.release == release)
-            errors += conflicts(api, release, of_release)
-    return errors
 
 
 def _missing(api: KubernetesApi, revisions: Mapping[str, Revision]) -> list[ReleaseObject]:

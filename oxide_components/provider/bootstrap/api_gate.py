@@ -28,6 +28,7 @@ from oxide_components.cluster.bootstrap.restored_objects import delete_stale_obj
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.connection import missing_images_advice
 from oxide_components.cluster.nodes.polling import no_server_reason, wait_for
+from oxide_components.cluster.storage.encrypted_volumes import passphrase_loss
 from oxide_components.cluster.storage.restore_stop import restore_refusal
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.process.progress import log_warning
@@ -35,7 +36,6 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.provider.addons.random_secrets import passphrase_loss
 
 API_TIMEOUT = 900.0
 """Seconds to wait for the Kubernetes API after the etcd bootstrap, including image pulls."""

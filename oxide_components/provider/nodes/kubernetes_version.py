@@ -7,21 +7,22 @@ from dataclasses import replace
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.cluster.backups import etcd_snapshot
-from oxide_components.cluster.nodes.health import COMPONENTS
+from oxide_components.cluster.nodes.kubernetes_upgrade import (
+    check_step,
+    control_plane_tags,
+    not_at_version,
+    unregistered_nodes,
+)
 from oxide_components.cluster.nodes.loop import await_others
 from oxide_components.cluster.nodes.preview.announcement import Effect, announce
 from oxide_components.cluster.nodes.servers import Servers
-from oxide_components.cluster.nodes.staying import staying_nodes
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
-from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.naming import (
     LABEL_KUBERNETES,
     LABEL_KUBERNETES_ATTEMPT,
     LABEL_ROLE,
-    NODE_GROUP_LABEL,
     ROLE_CONTROL_PLANE,
 )
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
@@ -31,7 +32,7 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem, order_problem
+from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem
 
 from .running_kubernetes import has_attempt, label_attempt, label_upgrade
 
@@ -50,7 +51,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         before, after = olds.version, news.version
         # A refresh calls `diff` too, and must not fail on the version that it has just read.
         if news.run.is_update and is_known(after) and before != after:
-            _check_step(before, news)
+            check_step(before, news)
         is_unskipped = not set(olds.left_out or ()) <= set(news.skip_nodes)
         if before == after and not olds.pending and not is_unskipped:
             return False
@@ -83,7 +84,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         try:
             behind = _upgrade(news, is_due=is_due)
             if is_due or olds.pending:
-                behind = [*behind, *_unregistered(news)]
+                behind = [*behind, *unregistered_nodes(news)]
         except OxideError as error:
             if isinstance(error, _ManifestsError):
                 unfinished = replace(unfinished, has_failed=True)
@@ -113,7 +114,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
                 # There is no way back, so let previews compare with the running version. Whoever
                 # upgraded the components may not have updated the manifests.
                 return replace(props, version=str(running), pending=True, has_failed=True)
-            behind = _not_at_version(api, props, nodes)
+            behind = not_at_version(api, props, nodes)
             if not set(behind) <= {*props.skip_nodes, *(props.left_out or ())}:
                 return replace(props, pending=True)
         return props
@@ -146,41 +147,6 @@ def _with_killed_upgrade(olds: KubernetesVersionProps) -> KubernetesVersionProps
     return olds
 
 
-def _check_step(before: str, news: KubernetesVersionProps) -> None:
-    """
-    Validate the upgrade path from the version that the cluster has reached.
-
-    Only `diff` knows that version. `check` gets the one that the last run requested.
-    """
-    after = news.version
-    if problem := kubernetes_step_problem(before, after):
-        raise OxideError(f"kubernetesVersion: {problem}")
-    if not news.is_chosen:
-        raise OxideError(
-            f"kubernetesVersion is not set, but an upgrade from {before} to {after} is "
-            f"unfinished. To stay on {before}, run `pulumi config set "
-            f"kubernetesVersion {before}`. To continue the upgrade, set it to {after}"
-        )
-    # Talos and Cilium are upgraded first, so their new versions must support the Kubernetes
-    # version that is still running.
-    if problem := order_problem(before, news.talos_version, news.cilium_version):
-        raise OxideError(problem)
-
-
-def _unregistered(props: KubernetesVersionProps) -> list[str]:
-    """Return the desired nodes that talosctl does not upgrade, because they have no Node object."""
-    desired = {node.name for node in staying_nodes(props)}
-    desired.update(Handovers.of(props).known_wanted())
-    if not desired:
-        return []
-    registered = {node.name for node in KubernetesApi(props.kubeconfig).list_nodes()}
-    names = sorted(desired - registered)
-    if unskipped := [name for name in names if name not in props.skip_nodes]:
-        text = "has no Node object and was not upgraded. Run `pulumi up` again when it is back"
-        log_warning(props.urn, f"{', '.join(unskipped)} {text}")
-    return names
-
-
 def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     """
     Upgrade Kubernetes, and return the paused or skipped nodes and pods that are still behind.
@@ -191,7 +157,7 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     skipped = set(props.skip_nodes)
     api = KubernetesApi(props.kubeconfig)
     nodes = api.list_nodes()
-    behind = _not_at_version(api, props, nodes)
+    behind = not_at_version(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):
         return behind
     # talosctl checks only the oldest component, and its error suggests no fix.
@@ -241,9 +207,9 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
             # components still have the old version. Otherwise talosctl would run needlessly after a
             # user reverts an upgrade that changed nothing.
             with suppress(OxideError):
-                is_behind = not set(_not_at_version(api, props, api.list_nodes())) <= skipped
+                is_behind = not set(not_at_version(api, props, api.list_nodes())) <= skipped
             raise (OxideError if is_behind else _ManifestsError)(str(error)) from None
-    behind = _not_at_version(api, props, api.list_nodes())
+    behind = not_at_version(api, props, api.list_nodes())
     if missed := [name for name in behind if name not in skipped]:
         raise OxideError(
             f"still not at Kubernetes {version} after the upgrade: {', '.join(missed)}"
@@ -271,25 +237,6 @@ def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
     return show
 
 
-def _not_at_version(
-    api: KubernetesApi, props: KubernetesVersionProps, nodes: Sequence[KubeNode]
-) -> list[str]:
-    """Return the names of the control plane pods and nodes that do not run the desired version."""
-    version = f"v{props.version}"
-    kubelets = [
-        node.name
-        for node in nodes
-        if node.kubelet_version != version
-        # Ignore autoscaled nodes: they are replaced later, and may just have joined with the old
-        # version.
-        and NODE_GROUP_LABEL not in node.labels
-    ]
-    pods = [name for name, tags in _control_plane(api, nodes).items() if tags - {version}]
-    # Include skipped nodes that have not joined: they may join later with an old version.
-    absent = sorted(set(props.skip_nodes) - {node.name for node in nodes})
-    return [*pods, *kubelets, *absent]
-
-
 def _reached_version(
     api: KubernetesApi, props: KubernetesVersionProps, nodes: Sequence[KubeNode]
 ) -> Version | None:
@@ -299,22 +246,10 @@ def _reached_version(
     Oxide's own unfinished upgrade can be reverted while a component has the old version. After an
     upgrade with talosctl, an old component proves nothing: its node may have joined afterwards.
     """
-    tags = [tag for pod_tags in _control_plane(api, nodes).values() for tag in pod_tags]
+    tags = [tag for pod_tags in control_plane_tags(api, nodes).values() for tag in pod_tags]
     lowest = oldest(tags)
     highest = newest(tags)
     is_ahead = highest and highest.series > version_of(props.version).series
     if is_ahead and highest != lowest and not has_attempt(props):
         return highest
     return lowest
-
-
-def _control_plane(api: KubernetesApi, nodes: Sequence[KubeNode]) -> dict[str, set[str]]:
-    """Return the image tags of Talos' static pods by pod name. Other pods can have the label."""
-    static = COMPONENTS.union(
-        f"{component}-{node.name}" for component in COMPONENTS for node in nodes
-    )
-    return {
-        pod.name: {container.image_tag for container in pod.containers}
-        for pod in api.all(Pod, "kube-system", labels="tier=control-plane")
-        if pod.name in static
-    }

@@ -9,7 +9,7 @@ import pulumi
 import pytest
 
 from oxide_components import Cluster
-from oxide_components.cluster.addons.gateway_crds import unavailable_reason
+from oxide_components.cluster.addons.gateway_source import unavailable_reason
 from oxide_components.cluster.backups.etcd_snapshot import make_directory
 from oxide_components.errors import ConfigError
 from oxide_components.settings.cluster_config import ClusterConfig

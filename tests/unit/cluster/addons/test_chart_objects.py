@@ -6,6 +6,7 @@ from pulumi.output import Unknown
 from oxide_components import Cluster
 from oxide_components.clients.kubernetes.helm_history import owned_by
 from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
+from oxide_components.cluster.addons import needed_crds
 from oxide_components.provider.addons import release_drift
 from oxide_components.provider.addons.release_drift import ReleaseDrift, ReleaseDriftLifeCycle
 from tests.support.certificates import kubeconfig
@@ -26,7 +27,8 @@ def cluster(monkeypatch):
 @pytest.fixture(autouse=True)
 def warnings(monkeypatch, offline):
     logged = []
-    monkeypatch.setattr(release_drift, "log_warning", lambda _, text: logged.append(text))
+    for module in (release_drift, needed_crds):
+        monkeypatch.setattr(module, "log_warning", lambda _, text: logged.append(text))
     return logged
 
 

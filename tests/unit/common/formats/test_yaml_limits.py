@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster.addons.gateway_crds import definitions
+from oxide_components.cluster.addons.gateway_source import definitions
 from oxide_components.commands.move_in import move_in
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import ConfigError, OxideError

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.addons import cloud_controller
+from oxide_components.cluster.addons.cloud_controller import UNINITIALISED
 from oxide_components.errors import OxideError
-from oxide_components.provider.addons import cloud_nodes
-from oxide_components.provider.addons.cloud_nodes import UNINITIALISED, CloudNodesLifeCycle
+from oxide_components.provider.addons.cloud_nodes import CloudNodesLifeCycle
 from tests.support.fakes.kubernetes.stored_objects import NODES, SYSTEM, StoredObjects
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle
 
@@ -52,10 +53,10 @@ class Cluster(StoredObjects):
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     cluster = Cluster()
-    monkeypatch.setattr(cloud_nodes, "KubernetesApi", lambda _: cluster.client())
-    monkeypatch.setattr(cloud_nodes, "Talosctl", nullcontext)
-    monkeypatch.setattr(cloud_nodes, "TalosNode", cluster.machine)
-    monkeypatch.setattr(cloud_nodes, "TIMEOUT", 0.0)
+    monkeypatch.setattr(cloud_controller, "KubernetesApi", lambda _: cluster.client())
+    monkeypatch.setattr(cloud_controller, "Talosctl", nullcontext)
+    monkeypatch.setattr(cloud_controller, "TalosNode", cluster.machine)
+    monkeypatch.setattr(cloud_controller, "TIMEOUT", 0.0)
     return cluster
 
 
@@ -140,7 +141,7 @@ def test_a_node_of_an_earlier_release_keeps_its_pods_and_gets_a_warning(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warnings: list[str] = []
-    monkeypatch.setattr(cloud_nodes, "log_warning", lambda _, text: warnings.append(text))
+    monkeypatch.setattr(cloud_controller, "log_warning", lambda _, text: warnings.append(text))
     cluster.add_node("a", "hcloud://7")
 
     DictLifeCycle(CloudNodesLifeCycle()).update("x", {"nodes": ["a"]}, on_server("1"))

@@ -12,8 +12,8 @@ import pytest
 from pulumi.output import Unknown
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.addons import gateway_crds
-from oxide_components.cluster.addons.gateway_crds import definitions
+from oxide_components.cluster.addons import gateway_crds, gateway_source
+from oxide_components.cluster.addons.gateway_source import definitions
 from oxide_components.common.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
 from oxide_components.errors import ConfigError, OxideError
 from oxide_components.provider.addons import gateway_api
@@ -46,7 +46,7 @@ def url(tmp_path: Path) -> Iterator[str]:
 def test_every_cilium_version_has_pinned_gateway_api_crds() -> None:
     assert CILIUM_GATEWAY_API.keys() == CILIUM_KUBERNETES.keys()
     for version in CILIUM_GATEWAY_API.values():
-        kinds = {path.split("/")[1] for path in gateway_crds._CHECKSUMS[version]}
+        kinds = {path.split("/")[1] for path in gateway_source._CHECKSUMS[version]}
         # The CRDs that Cilium's operator requires for Gateways, and the optional TLSRoute.
         assert kinds >= {
             "gatewayclasses",
@@ -97,7 +97,7 @@ def test_a_manifest_is_limited_to_four_mib(tmp_path: Path, url: str) -> None:
     refusal = "gatewayApiManifest: .* is larger than 4 MiB; use a file"
     with pytest.raises(ConfigError, match=refusal):
         ClusterConfig.parse(settings)
-    for source in (str(file), f"{url}#sha256={gateway_crds.digest(str(file))}"):
+    for source in (str(file), f"{url}#sha256={gateway_source.digest(str(file))}"):
         with pytest.raises(OxideError, match=refusal):
             definitions("v1.4.1", source, None)
 

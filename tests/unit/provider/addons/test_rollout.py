@@ -6,10 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.cluster.addons import rollout_wait
+from oxide_components.cluster.addons import rollout, rollout_wait
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.process import progress
-from oxide_components.provider.addons import rollout
 from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.clock import Clock
@@ -286,9 +285,9 @@ def test_a_failed_pull_blocks_the_nodes_unless_their_update_may_fix_it(cluster, 
     running = "version: v1alpha1\nmachine: {type: worker}\n"
     desired = SimpleNamespace(config=running.replace("}", ", nodeLabels: {rack: top}}"))
     monkeypatch.setattr(Handovers, "wanted", lambda *_: desired)
-    monkeypatch.setattr(rollout, "Talosctl", nullcontext, raising=False)
+    monkeypatch.setattr(rollout, "Talosctl", nullcontext)
     machine = SimpleNamespace(config=lambda: running)
-    monkeypatch.setattr(rollout, "TalosNode", lambda *_: machine, raising=False)
+    monkeypatch.setattr(rollout, "TalosNode", lambda *_: machine)
     cluster.pod("a", template="old")
     cluster.pod("b", "ImagePullBackOff")
     assert "ImagePullBackOff" in error_of(is_last=False)

@@ -193,7 +193,7 @@ def test_a_refresh_finds_a_node_that_has_come_back_with_an_older_version(
     fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(
-        kubernetes_version, "_not_at_version", lambda _api, _version, _nodes: ["demo-worker-2"]
+        kubernetes_version, "not_at_version", lambda _api, _version, _nodes: ["demo-worker-2"]
     )
     props = cluster.props("demo-cp-1", version="1.35.4", skip_nodes=skipped)
 
@@ -266,7 +266,7 @@ def test_an_outdated_node_causes_a_diff_once_it_is_no_longer_skipped(
     name = "demo-worker-2"
     fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    monkeypatch.setattr(kubernetes_version, "_not_at_version", lambda *_: [name])
+    monkeypatch.setattr(kubernetes_version, "not_at_version", lambda *_: [name])
     skipping = cluster.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]
     )

@@ -14,11 +14,10 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos import etcd
 from oxide_components.cluster.machine_config.throwaway_secrets import throwaway_secrets
-from oxide_components.cluster.rotation import progress
+from oxide_components.cluster.rotation import end_of_pass, next_pass, progress
 from oxide_components.cluster.rotation.keyring import AUTHORITIES, Keyring
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.rotation import ANNOTATION
-from oxide_components.provider.rotation import authorities, rotation_pass
 from oxide_components.provider.rotation.authorities import Authorities
 from oxide_components.provider.rotation.rotation_pass import RotationPass
 from tests.support.certificates import kubeconfig
@@ -51,8 +50,8 @@ class Stack:
         self.members = [etcd.Member(id="a1", name="own", address="10.0.0.11")]
         monkeypatch.setattr(etcd, "members", lambda *_: self.members)
         monkeypatch.setattr(progress, "Talosctl", nullcontext)
-        monkeypatch.setattr(authorities, "_api", lambda *_: KubernetesApi(KUBECONFIG))
-        monkeypatch.setattr(rotation_pass, "PATIENCE", 0)
+        monkeypatch.setattr(next_pass, "_api", lambda *_: KubernetesApi(KUBECONFIG))
+        monkeypatch.setattr(end_of_pass, "PATIENCE", 0)
 
     @property
     def keyring(self) -> Keyring:
