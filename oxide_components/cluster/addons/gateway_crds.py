@@ -10,10 +10,11 @@ from oxide_components.clients.kubernetes.api import (
 )
 from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.common.facts.versions import parse
-from oxide_components.common.process.progress import log_warning
+from oxide_components.common.process.progress import log_info, log_warning, wait_until
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.errors import OxideError
 
+from .definitions import missing_reason
 from .gateway_source import OFFICIAL, SOURCE_URL, definitions, shown
 
 _VERSION: Final = "gateway.networking.k8s.io/bundle-version"
@@ -126,13 +127,31 @@ def denied_reason(props: GatewayApiProps) -> str | None:
     try:
         api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
         for definition in definitions(props.version, props.manifest, props.urn):
-            apply_or_keep(api, definition, is_trial=True)
+            _apply_or_keep(api, definition, is_trial=True)
     except OxideError as error:
         return str(error) if isinstance(error, _DeniedError) else None
     return None
 
 
-def apply_or_keep(
+def install(props: GatewayApiProps) -> None:
+    """Apply the CRDs, and wait until they are established."""
+    api = KubernetesApi(props.kubeconfig)
+    applied = []
+    for definition in definitions(props.version, props.manifest, props.urn):
+        if reason := _apply_or_keep(api, definition):
+            log_warning(props.urn, f"CRD {definition.name} was not updated: {reason}")
+        else:
+            applied.append(definition.name)
+
+    def first_missing() -> str | None:
+        return next(filter(None, (missing_reason(api, name) for name in applied)), None)
+
+    # The API server establishes each CRD in less than a second.
+    wait_until("the Gateway API", props.urn, 120, first_missing, interval=0.5)
+    log_info(props.urn, f"Gateway API {props.version}: applied {len(applied)} CRDs")
+
+
+def _apply_or_keep(
     api: KubernetesApi, definition: CustomResourceDefinition, *, is_trial: bool = False
 ) -> str | None:
     """Apply a CRD, or return the reason why the cluster keeps the CRD that it has."""
@@ -161,11 +180,7 @@ def _kept_reason(present: Mapping[str, str], wanted: Mapping[str, str]) -> str:
     present_version, wanted_version = (
         parse(markers.get(_VERSION, "").removeprefix("v")) for markers in (present, wanted)
     )
-    if (
-        present_version is not None
-        and wanted_version is not None
-        and present_version.numbers > wanted_version.numbers
-    ):
+    if present_version and wanted_version and present_version.numbers > wanted_version.numbers:
         return (
             f"the cluster has version {present[_VERSION]}, which is newer than {wanted[_VERSION]}"
         )

@@ -53,7 +53,7 @@ def objects(address: str, bucket: Bucket) -> list[str]:
     name, folder = _parts(address)
     with _client(bucket, address) as client:
         pages = client.get_paginator("list_objects_v2").paginate(Bucket=name, Prefix=folder)
-        entries = [entry for page in pages for entry in page.get("Contents", ())]
+        entries = [*page.get("Contents", ()) for page in pages]
     entries.sort(key=lambda entry: entry["LastModified"])
     return [f"s3://{name}/{entry['Key']}" for entry in entries]
 

@@ -39,13 +39,13 @@ def check_step(before: str, news: KubernetesVersionProps) -> None:
         raise OxideError(problem)
 
 
-def unregistered_nodes(props: KubernetesVersionProps) -> list[str]:
+def unregistered_nodes(api: KubernetesApi, props: KubernetesVersionProps) -> list[str]:
     """Return the desired nodes that talosctl does not upgrade, because they have no Node object."""
     desired = {node.name for node in staying_nodes(props)}
     desired.update(Handovers.of(props).known_wanted())
     if not desired:
         return []
-    registered = {node.name for node in KubernetesApi(props.kubeconfig).list_nodes()}
+    registered = {node.name for node in api.list_nodes()}
     names = sorted(desired - registered)
     if unskipped := [name for name in names if name not in props.skip_nodes]:
         text = "has no Node object and was not upgraded. Run `pulumi up` again when it is back"

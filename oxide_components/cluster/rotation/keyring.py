@@ -23,7 +23,7 @@ from oxide_components.common.facts.rotation import ANNOTATION, Pass, Stage
 from oxide_components.common.formats import go_yaml
 lazy from oxide_components.clients.talos.key_pairs import needs_renewal, new_authority, new_client
 
-Keys = Mapping[str, Mapping[str, str]]
+type Keys = Mapping[str, Mapping[str, str]]
 """
 One set of CAs, and the admin client certificates that they have issued, by name, such as `os` and
 `os_client`. Each entry has a `cert` and a `key`.

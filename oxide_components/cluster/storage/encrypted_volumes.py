@@ -19,7 +19,7 @@ def passphrase_loss(project: Project, kubeconfig: str, urn: str | None) -> str |
     """Report before an update what the deletion of `Passphrase` would refuse at its end."""
     links = (link for server in project.servers() for link in server.private_net or ())
     network_ids = {link.network.id for link in links}
-    volumes = [volume for network_id in network_ids for volume in project.volumes(network_id)]
+    volumes = [*project.volumes(network_id) for network_id in network_ids]
     kept = dependent_volumes(volumes, kubeconfig)
     return passphrase_refusal(kept, project.cluster, read_stack_state(urn)) if kept else None
 

@@ -3,20 +3,16 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.addons.definitions import missing_reason
 from oxide_components.cluster.addons.gateway_crds import (
     GatewayApiProps,
-    apply_or_keep,
     denied_reason,
+    install,
     outdated_reason,
 )
 from oxide_components.cluster.addons.gateway_source import (
     crd_source,
-    definitions,
     unavailable_reason,
 )
-from oxide_components.common.process.progress import log_info, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
@@ -50,21 +46,7 @@ class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):
         return olds != replace(news, kubeconfig=olds.kubeconfig)
 
     def create(self, props: GatewayApiProps) -> GatewayApiProps:
-        urn = props.urn
-        api = KubernetesApi(props.kubeconfig)
-        applied = []
-        for definition in definitions(props.version, props.manifest, urn):
-            if reason := apply_or_keep(api, definition):
-                log_warning(urn, f"CRD {definition.name} was not updated: {reason}")
-            else:
-                applied.append(definition.name)
-
-        def first_missing() -> str | None:
-            return next(filter(None, (missing_reason(api, name) for name in applied)), None)
-
-        # The API server establishes each CRD in less than a second.
-        wait_until("the Gateway API", urn, 120, first_missing, interval=0.5)
-        log_info(urn, f"Gateway API {props.version}: applied {len(applied)} CRDs")
+        install(props)
         return props
 
 

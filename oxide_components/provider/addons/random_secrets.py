@@ -11,7 +11,8 @@ import pulumi
 from oxide_components.clients.kubernetes import kinds
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, read_stack_state
+from oxide_components.cluster.state.records import CleanupRecord
+from oxide_components.cluster.state.stack_objects import read_stack_state
 from oxide_components.cluster.storage.encrypted_volumes import (
     dependent_volumes,
 )
@@ -83,12 +84,11 @@ class PassphraseLifeCycle(LifeCycle[PassphraseProps]):
     def delete(self, props: PassphraseProps) -> None:
         """Fail while a volume may need the passphrase, unless the user has saved it."""
         state = read_stack_state(props.urn)
-        cleanup = state.sibling(props.urn, CLOUD_CLEANUP)
-        recorded = cleanup["inputs"] if cleanup else {}
-        cluster = props.cluster_name or recorded.get("cluster_name")
-        network_id = props.network_id or recorded.get("network_id")
-        # The exported state has a secret only as ciphertext.
-        if not (isinstance(cluster, str) and isinstance(network_id, str)):
+        cleanup = state.sibling(props.urn, CleanupRecord) or CleanupRecord({})
+        cluster = props.cluster_name or cleanup.cluster_name
+        network_id = props.network_id or cleanup.network_id
+        # The exported state has a secret only as ciphertext, which reads as empty.
+        if not (cluster and network_id):
             return
         volumes = Project.of(props.run, cluster).volumes(int(network_id))
         if props.run.is_update:

@@ -82,9 +82,10 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         # leaves the old version in the state.
         is_due = olds.version != news.version or bool(olds.has_failed)
         try:
-            behind = _upgrade(news, is_due=is_due)
+            api = KubernetesApi(news.kubeconfig)
+            behind = _upgrade(api, news, is_due=is_due)
             if is_due or olds.pending:
-                behind = [*behind, *unregistered_nodes(news)]
+                behind = [*behind, *unregistered_nodes(api, news)]
         except OxideError as error:
             if isinstance(error, _ManifestsError):
                 unfinished = replace(unfinished, has_failed=True)
@@ -147,7 +148,7 @@ def _with_killed_upgrade(olds: KubernetesVersionProps) -> KubernetesVersionProps
     return olds
 
 
-def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
+def _upgrade(api: KubernetesApi, props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     """
     Upgrade Kubernetes, and return the paused or skipped nodes and pods that are still behind.
 
@@ -155,7 +156,6 @@ def _upgrade(props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
     """
     version = props.version
     skipped = set(props.skip_nodes)
-    api = KubernetesApi(props.kubeconfig)
     nodes = api.list_nodes()
     behind = not_at_version(api, props, nodes)
     if props.held or (set(behind) <= skipped and not is_due):

@@ -16,7 +16,6 @@ from oxide_components.cluster.addons import gateway_crds, gateway_source
 from oxide_components.cluster.addons.gateway_source import definitions
 from oxide_components.common.facts.versions import CILIUM_GATEWAY_API, CILIUM_KUBERNETES
 from oxide_components.errors import ConfigError, OxideError
-from oxide_components.provider.addons import gateway_api
 from oxide_components.provider.addons.gateway_api import GatewayApiLifeCycle
 from oxide_components.provider.addons.random_secrets import IpsecKeyLifeCycle, key_text
 from oxide_components.provider.identity import cluster_identity
@@ -197,7 +196,7 @@ def test_a_protected_crd_of_the_right_version_is_kept(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     warnings: list[str] = []
-    monkeypatch.setattr(gateway_api, "log_warning", lambda _, text: warnings.append(text))
+    monkeypatch.setattr(gateway_crds, "log_warning", lambda _, text: warnings.append(text))
     news = _with_standard_bundle("v1.6.1", tmp_path, monkeypatch)
 
     assert _refusals({}, news) == []

@@ -250,7 +250,8 @@ def test_without_an_etcd_snapshot_nothing_is_upgraded(
 def test_a_partial_upgrade_stays_pending_and_can_be_reverted(
     cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(kubernetes_version, "_upgrade", lambda _props, **_: ["demo-worker-2"])
+    monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster.fake)
+    monkeypatch.setattr(kubernetes_version, "_upgrade", lambda *_, **__: ["demo-worker-2"])
     before = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
