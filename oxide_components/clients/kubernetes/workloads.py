@@ -6,7 +6,7 @@ from math import ceil
 from typing import Final
 
 from .containers import Container
-from .fields import Json, flag, json_object, number, parts, text, text_map
+from .fields import Json, field, flag, json_object, number, parts, text, text_map
 from .kube_object import KubeObject, label_selector
 from .volumes import PersistentVolumeClaim
 
@@ -141,6 +141,8 @@ class StatefulSet(Workload):
 
     template_hash = text("status.updateRevision")
     claim_templates = parts("spec.volumeClaimTemplates", PersistentVolumeClaim)
+    sets_replicas = field("spec.replicas", lambda value: isinstance(value, int))
+    """False for a program's manifest in which the number is missing, secret or not yet known."""
     first_ordinal = number("spec.ordinals.start")
     claim_retention_when_scaled = text("spec.persistentVolumeClaimRetentionPolicy.whenScaled")
 

@@ -93,6 +93,7 @@ class AutoscaledPoolRecord(RecordedResource):
 class CleanupRecord(RecordedResource):
     type_token = ResourceType.CLOUD_CLEANUP
     network_id: str = from_input("network_id", "")
+    subnets: Sequence[str] = from_input("subnets", ())
     deletes_volumes: bool = from_input("delete_volumes", False)
 
 

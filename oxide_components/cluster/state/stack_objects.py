@@ -8,7 +8,7 @@ It can still list resources that the run has deleted, for example with PULUMI_SK
 import json
 import shlex
 import subprocess
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -41,8 +41,8 @@ class StackObjects:
     """The servers and load balancers that a run deletes or detaches."""
 
     ids: frozenset[tuple[Kind, str]] = frozenset()
-    cleanups: Sequence[Mapping[str, Any]] = ()
-    """The inputs of each `CloudCleanup` that the run deletes."""
+    cleanups: Sequence[CleanupRecord] = ()
+    """Those that the run deletes."""
 
     def will_leave(self, kind: Kind, hetzner_object: Any) -> bool:
         # Hetzner still lists a server for some seconds after Pulumi has deleted it.
@@ -87,8 +87,7 @@ def read_stack_objects(urn: str | None, *, is_forecast: bool = False) -> StackOb
     state = read_stack_state(urn)
     if not (state.scope.is_certain or is_forecast):
         return StackObjects()
-    cleanups = [cleanup.inputs for cleanup in state.deleted(CleanupRecord)]
-    return StackObjects(frozenset(_leaving_networks(state)), cleanups)
+    return StackObjects(frozenset(_leaving_networks(state)), state.deleted(CleanupRecord))
 
 
 def _leaving_networks(state: StackState) -> Iterator[tuple[Kind, str]]:

@@ -14,10 +14,9 @@ from hcloud.volumes import BoundVolume
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected, protection
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.verify_objects import is_test_volume
-from oxide_components.cluster.state.deletion_scope import StateResource
-from oxide_components.cluster.state.stack_objects import CLOUD_CLEANUP, DESTROY_GUARD, StackState
+from oxide_components.cluster.state.records import CleanupRecord, GuardRecord
+from oxide_components.cluster.state.stack_objects import StackState
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_NETWORK
-from oxide_components.common.formats.urns import name_of
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.run import Run
 from oxide_components.errors import is_argument, listed
@@ -51,10 +50,10 @@ def deletes_volumes(state: StackState, urn: str | None, *, default: bool) -> boo
 
     `CloudCleanup` decides that. With `--target`, it alone can get a new `deleteVolumes`, or stay.
     """
-    cleanup = state.sibling(urn, CLOUD_CLEANUP)
+    cleanup = state.sibling(urn, CleanupRecord)
     if cleanup is None:
         return default
-    return state.scope.deletes(cleanup) and cleanup["inputs"]["delete_volumes"] is True
+    return state.scope.deletes(cleanup) and cleanup.deletes_volumes
 
 
 def passphrase_refusal(kept: Iterable[BoundVolume], cluster: str, state: StackState) -> str | None:
@@ -65,7 +64,7 @@ def passphrase_refusal(kept: Iterable[BoundVolume], cluster: str, state: StackSt
     command = ["oxide", "secrets", "--volumes"]
     if state.stack:
         command += ["--stack", state.stack]
-    if sum(resource["type"] == CLOUD_CLEANUP for resource in state.resources) > 1:
+    if len(state.of(CleanupRecord)) > 1:
         command += ["--cluster", cluster]
     return (
         "the passphrase of encrypted volumes would be deleted, although these volumes are kept and "
@@ -78,15 +77,15 @@ def deletion_advice(
     kept: Sequence[BoundVolume], state: StackState, urn: str | None, run: Run
 ) -> str:
     """Return how to delete the volumes that a destroy keeps, instead of saving the passphrase."""
-    cleanup = state.sibling(urn, CLOUD_CLEANUP)
+    cleanup = state.sibling(urn, CleanupRecord)
     if cleanup is None or not state.scope.deletes(cleanup):
         return ""
     steps = []
     if command := protection([("volume", volume) for volume in kept])[1]:
         steps.append(f"run `{command}`")
-    if cleanup["inputs"]["delete_volumes"] is not True:
+    if not cleanup.deletes_volumes:
         update = f"`{_update_command(cleanup, state)}`"
-        if settings_delete_volumes(cleanup["urn"], run.form):
+        if settings_delete_volumes(cleanup.urn, run.form):
             steps.append(f"run {update}, because no update has applied {SETTING}: true yet")
         elif is_argument(SETTING, run.form):
             steps.append(f"set {SETTING} to true in your program and run {update}")
@@ -97,16 +96,16 @@ def deletion_advice(
     )
 
 
-def withdrawn_deletion_refusal(cleanup: StateResource, state: StackState, run: Run) -> str | None:
+def withdrawn_deletion_refusal(cleanup: CleanupRecord, state: StackState, run: Run) -> str | None:
     """Return an error message if the run deletes volumes that the stack's settings now keep."""
-    if not deletes_volumes(state, cleanup["urn"], default=False):
+    if not deletes_volumes(state, cleanup.urn, default=False):
         return None
-    if settings_delete_volumes(cleanup["urn"], run.form) is not False:
+    if settings_delete_volumes(cleanup.urn, run.form) is not False:
         return None
     if not (names := _names_to_delete(cleanup, run)):
         return None
     keep = _update_command(cleanup, state)
-    is_whole = state.sibling(cleanup["urn"], DESTROY_GUARD) is not None
+    is_whole = state.sibling(cleanup.urn, GuardRecord) is not None
     # That update fails unless both the state and the program have the whole cluster.
     if not is_whole or engine_command().operation != "destroy":
         keep = " && ".join(f"hcloud volume enable-protection {name} delete" for name in names)
@@ -120,21 +119,20 @@ def withdrawn_deletion_refusal(cleanup: StateResource, state: StackState, run: R
     )
 
 
-def _names_to_delete(cleanup: StateResource, run: Run) -> list[str]:
-    cluster, network_id = cleanup["inputs"]["cluster_name"], cleanup["inputs"]["network_id"]
-    selector = f"{LABEL_CLUSTER}={cluster},{LABEL_NETWORK}"
+def _names_to_delete(cleanup: CleanupRecord, run: Run) -> list[str]:
+    selector = f"{LABEL_CLUSTER}={cleanup.cluster_name},{LABEL_NETWORK}"
     # The exported state has a secret only as ciphertext.
-    if isinstance(network_id, str):
-        selector += f"={network_id}"
-    volumes = Project.of(run, cluster).all("volume", selector)
+    if cleanup.network_id:
+        selector += f"={cleanup.network_id}"
+    volumes = Project.of(run, cleanup.cluster_name).all("volume", selector)
     return [
         volume.name for volume in volumes if not (is_protected(volume) or is_test_volume(volume))
     ]
 
 
-def _update_command(cleanup: StateResource, state: StackState) -> str:
+def _update_command(cleanup: CleanupRecord, state: StackState) -> str:
     """Return the command that applies only `deleteVolumes`. It needs no running cluster."""
-    target = f"**::{name_of(cleanup['urn'])}"
+    target = f"**::{cleanup.name}"
     return state.command("up", "--target", target, *engine_command().config_options)
 
 

@@ -20,8 +20,8 @@ from oxide_components.cluster.hetzner.ownership import belongs
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.verify_objects import is_test_balancer
 from oxide_components.cluster.run_data.handovers import Handovers
+from oxide_components.cluster.state.records import PassphraseRecord
 from oxide_components.cluster.state.stack_objects import (
-    PASSPHRASE,
     StackObjects,
     StackState,
     read_stack_objects,
@@ -219,12 +219,11 @@ def _ambiguous_balancers(
 def _destroyed_neighbors(props: DestroyGuardProps, stack: StackObjects) -> list[ClusterNetwork]:
     """Return the other clusters in the network that the run also destroys."""
     return [
-        replace(props, cluster_name=inputs["cluster_name"], subnets=inputs["subnets"])
-        for inputs in stack.cleanups
-        if inputs["network_id"] == props.network_id
-        and inputs["cluster_name"] != props.cluster_name
+        replace(props, cluster_name=cleanup.cluster_name, subnets=cleanup.subnets)
+        for cleanup in stack.cleanups
+        if cleanup.network_id == props.network_id and cleanup.cluster_name != props.cluster_name
         # The exported state has a secret only as ciphertext.
-        and isinstance(inputs["subnets"], list)
+        if cleanup.subnets
     ]
 
 
@@ -267,8 +266,8 @@ def is_whole_cluster_missing(project: Project, props: DestroyGuardProps) -> bool
 
 def _lost_passphrase(project: Project, props: DestroyGuardProps, state: StackState) -> list[str]:
     """Report now what `Passphrase` would refuse only after the program's resources are gone."""
-    passphrase = state.sibling(props.urn, PASSPHRASE)
-    if passphrase is None or passphrase["urn"] not in state.scope.urns:
+    passphrase = state.sibling(props.urn, PassphraseRecord)
+    if passphrase is None or passphrase.urn not in state.scope.urns:
         return []
     volumes = project.volumes(int(props.network_id))
     kept = kept_volumes(volumes, delete_volumes=props.delete_volumes)
@@ -323,7 +322,7 @@ def destroy_refusal(
 
 def with_state_advice(refusal: str, state: StackState, guard_urn: str) -> str:
     """Add the way back for a program's Kubernetes objects, which Pulumi may have dropped."""
-    types = {resource["type"] for resource in state.unguarded_by(guard_urn)}
+    types = {resource.type for resource in state.unguarded_by(guard_urn)}
     if state.resources and naming.KUBERNETES_PROVIDER not in types:
         return refusal
     return (

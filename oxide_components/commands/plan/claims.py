@@ -1,20 +1,19 @@
 """Predicts for `oxide plan` which PVCs an update deletes, and what becomes of their volumes."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.kinds import Namespace
+from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.clients.kubernetes.volumes import PersistentVolume, PersistentVolumeClaim
+from oxide_components.clients.kubernetes.workloads import StatefulSet
 from oxide_components.cluster.state.preview import Preview, Step
 from oxide_components.commands.output.streams import publishable
-from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import OxideError
 
 from .other_changes import noun_of
-
-type Manifest = Mapping[str, Any]
 
 _CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
 _NAMESPACE: Final = "kubernetes:core/v1:Namespace"
@@ -25,41 +24,45 @@ _RETAINED: Final = "docs/storage.md#when-a-pvc-is-deleted"
 _NOT_RETAINED: Final = "docs/storage.md#keeping-a-volume-when-its-pvc-is-deleted"
 
 
-@dataclass(frozen=True)
 class _Storage:
     """The objects of a running cluster."""
 
-    claims: Sequence[Manifest]
-    volumes: Mapping[str, Manifest]
-    namespaces: Mapping[str, Manifest]
-    stateful_sets: Mapping[str, Manifest]
-    """By UID."""
+    def __init__(self, api: KubernetesApi) -> None:
+        self.claims = api.all(PersistentVolumeClaim)
+        self.volumes = {pv.name: pv for pv in api.all(PersistentVolume)}
+        self._namespaces = {namespace.name: namespace for namespace in api.all(Namespace)}
+        self._stateful_sets = {entry.uid: entry for entry in api.all(StatefulSet)}
+        self._scaled = {
+            prefix: stateful_set
+            for stateful_set in filter(_deletes_when_scaled, self._stateful_sets.values())
+            for prefix in _claim_prefixes(stateful_set)
+        }
 
     @property
     def uids(self) -> set[str]:
-        return {*map(_uid, [*self.claims, *self.namespaces.values()]), *self.stateful_sets}
+        objects = [*self.claims, *self._namespaces.values(), *self._stateful_sets.values()]
+        return {entry.uid for entry in objects}
 
-    def holders(self, claim: Manifest) -> Iterator[str]:
+    def holders(self, claim: PersistentVolumeClaim) -> Iterator[str]:
         """Yield a key of each step that would delete the PVC, nearest first. See `_keys`."""
-        yield _uid(claim)
-        yield f"PVC {qualified_name(claim)}"
+        yield claim.uid
+        yield f"PVC {claim.qualified_name}"
         yield from self._owners(claim)
-        if namespace := self.namespaces.get(claim["metadata"]["namespace"]):
-            yield _uid(namespace)
+        if namespace := self._namespaces.get(claim.namespace):
+            yield namespace.uid
             yield from self._owners(namespace)
 
-    def scalers(self, claim: Manifest) -> Iterator[str]:
+    def scalers(self, claim: PersistentVolumeClaim) -> Iterator[str]:
         """Yield each Helm release that would delete the PVC by scaling down a StatefulSet."""
-        prefix = qualified_name(claim).rpartition("-")[0]
-        for stateful_set in self.stateful_sets.values():
-            if _deletes_when_scaled(stateful_set) and prefix in _claim_prefixes(stateful_set):
-                yield from _release_of(stateful_set, even_if_kept=True)
+        if stateful_set := self._scaled.get(claim.qualified_name.rpartition("-")[0]):
+            yield from _release_of(stateful_set, even_if_kept=True)
 
-    def _owners(self, manifest: Manifest) -> Iterator[str]:
-        for owner in list_at(manifest, "metadata.ownerReferences"):
-            yield owner["uid"]
-            yield from self._owners(self.stateful_sets.get(owner["uid"], {}))
-        yield from _release_of(manifest)
+    def _owners(self, owned: KubeObject) -> Iterator[str]:
+        for owner in owned.owners:
+            yield owner.uid
+            if stateful_set := self._stateful_sets.get(owner.uid):
+                yield from self._owners(stateful_set)
+        yield from _release_of(owned)
 
 
 def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
@@ -78,13 +81,13 @@ def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
     for storage in _answering(apis):
         seen |= storage.uids
         for claim in storage.claims:
-            pv = storage.volumes.get(value_at(claim, "spec.volumeName"))
+            pv = storage.volumes.get(claim.volume_name)
             holders = list(storage.holders(claim))
             if step := _first(steps, holders):
                 lines.append(_loss_text(step, claim, pv))
                 continue
             risk = _first(risks, [*holders, *storage.scalers(claim)])
-            if risk and pv and not _is_retained(pv):
+            if risk and pv and not pv.is_retained:
                 lines.append(_risk_text(risk, claim, pv))
     unseen = (step for key, step in steps.items() if key not in seen)
     lines += (_unchecked_text(step) for step in unseen if step.kind in (_CLAIM, _NAMESPACE))
@@ -112,68 +115,49 @@ def _keys(step: Step) -> Iterator[str]:
         yield _name(step)
     # Deleting a patch only gives up some fields of its object.
     elif step.deletes_object and re.fullmatch("kubernetes:.*(?<!Patch)", step.kind):
-        yield _name(step) if step.kind == _RELEASE else _uid(step.recorded)
+        yield _name(step) if step.kind == _RELEASE else KubeObject(step.recorded).uid
 
 
 def _scaled_away(step: Step) -> Iterator[str]:
     """Yield the PVCs that a StatefulSet deletes together with its last replicas."""
-    before, after = (value_at(values, "spec.replicas") for values in (step.recorded, step.wanted))
-    if not (
-        _deletes_when_scaled(step.wanted) and isinstance(before, int) and isinstance(after, int)
-    ):
+    before, after = StatefulSet(step.recorded), StatefulSet(step.wanted)
+    if not (_deletes_when_scaled(after) and after.sets_replicas):
         return
-    first = value_at(step.recorded, "spec.ordinals.start") or 0
-    for prefix in _claim_prefixes(step.recorded):
-        for ordinal in range(first + after, first + before):
+    first = before.first_ordinal
+    for prefix in _claim_prefixes(before):
+        for ordinal in range(first + after.desired, first + before.desired):
             yield f"PVC {prefix}-{ordinal}"
 
 
-def _deletes_when_scaled(stateful_set: Manifest) -> bool:
-    policy = value_at(stateful_set, "spec.persistentVolumeClaimRetentionPolicy.whenScaled")
-    return bool(policy == "Delete")
+def _deletes_when_scaled(stateful_set: StatefulSet) -> bool:
+    return stateful_set.claim_retention_when_scaled == "Delete"
 
 
-def _claim_prefixes(stateful_set: Manifest) -> Iterator[str]:
+def _claim_prefixes(stateful_set: StatefulSet) -> Iterator[str]:
     """Yield the qualified names of a replica's PVCs, without the ordinal."""
-    namespace, name = (value_at(stateful_set, f"metadata.{key}") for key in ("namespace", "name"))
-    for template in list_at(stateful_set, "spec.volumeClaimTemplates"):
-        yield f"{namespace}/{template['metadata']['name']}-{name}"
+    for template in stateful_set.claim_templates:
+        yield f"{stateful_set.namespace}/{template.name}-{stateful_set.name}"
 
 
 def _answering(apis: Iterable[KubernetesApi]) -> Iterator[_Storage]:
     for api in apis:
         try:
-            yield _storage_of(api)
+            yield _Storage(api)
         except OxideError:
             continue
-
-
-def _storage_of(api: KubernetesApi) -> _Storage:
-    return _Storage(
-        claims=api.items("/api/v1/persistentvolumeclaims"),
-        volumes={qualified_name(pv): pv for pv in api.items("/api/v1/persistentvolumes")},
-        namespaces={qualified_name(entry): entry for entry in api.items("/api/v1/namespaces")},
-        stateful_sets={_uid(entry): entry for entry in api.items("/apis/apps/v1/statefulsets")},
-    )
-
-
-def _uid(manifest: Manifest) -> str:
-    return str(value_at(manifest, "metadata.uid"))
 
 
 def _name(step: Step) -> str:
     if step.kind == _RELEASE:
         return f"{step.recorded.get('namespace') or 'default'}/{step.recorded.get('name')}"
-    parts = (value_at(step.recorded, f"metadata.{key}") for key in ("namespace", "name"))
-    return "/".join(filter(None, parts))
+    return KubeObject(step.recorded).qualified_name
 
 
-def _release_of(manifest: Manifest, *, even_if_kept: bool = False) -> Iterator[str]:
+def _release_of(owned: KubeObject, *, even_if_kept: bool = False) -> Iterator[str]:
     """Yield the Helm release whose deletion deletes the object, if there is one."""
-    annotations = value_at(manifest, "metadata.annotations") or {}
-    name = annotations.get("meta.helm.sh/release-name")
-    if name and (even_if_kept or annotations.get("helm.sh/resource-policy") != "keep"):
-        yield f"{annotations.get('meta.helm.sh/release-namespace')}/{name}"
+    is_kept = owned.annotations.get("helm.sh/resource-policy") == "keep"
+    if owned.release_name and (even_if_kept or not is_kept):
+        yield f"{owned.release_namespace}/{owned.release_name}"
 
 
 def _verb(step: Step) -> str:
@@ -182,33 +166,29 @@ def _verb(step: Step) -> str:
     return "replaced" if step.is_replacement else "deleted"
 
 
-def _loss_text(step: Step, claim: Manifest, pv: Manifest | None) -> str:
+def _loss_text(step: Step, claim: PersistentVolumeClaim, pv: PersistentVolume | None) -> str:
     loss = _verb(step)
     if step.kind != _CLAIM:
         loss = f"deleted, because {noun_of(step.kind)} {_name(step)} is {_verb(step)}"
-    return f"PVC {qualified_name(claim)} is {loss}. {_fate(pv)}"
+    return f"PVC {claim.qualified_name} is {loss}. {_fate(pv)}"
 
 
-def _risk_text(step: Step, claim: Manifest, pv: Manifest) -> str:
+def _risk_text(step: Step, claim: PersistentVolumeClaim, pv: PersistentVolume) -> str:
     if step.unknown_with:
         cause = f"{step.unknown_with} needs a value that only the update provides"
-        risk = f"What happens to PVC {qualified_name(claim)} is unknown, because {cause}"
+        risk = f"What happens to PVC {claim.qualified_name} is unknown, because {cause}"
     else:
         cause = f"Helm release {_name(step)} is upgraded, and no preview shows its objects"
-        risk = f"PVC {qualified_name(claim)} is possibly deleted, because {cause}"
-    volume = f"Its volume (PV {qualified_name(pv)})"
+        risk = f"PVC {claim.qualified_name} is possibly deleted, because {cause}"
+    volume = f"Its volume (PV {pv.name})"
     return f"{risk}. {volume} has the reclaim policy `Delete` ({_NOT_RETAINED})"
 
 
-def _is_retained(pv: Manifest) -> bool:
-    return bool(value_at(pv, "spec.persistentVolumeReclaimPolicy") == "Retain")
-
-
-def _fate(pv: Manifest | None) -> str:
+def _fate(pv: PersistentVolume | None) -> str:
     if pv is None:
         return "It has no volume"
-    volume = f"Its volume (PV {qualified_name(pv)})"
-    if _is_retained(pv):
+    volume = f"Its volume (PV {pv.name})"
+    if pv.is_retained:
         return f"{volume} keeps its data, but a new PVC does not get it by itself ({_RETAINED})"
     return f"{volume} is deleted with all its data ({_NOT_RETAINED})"
 

@@ -9,10 +9,8 @@ from contextlib import suppress
 from dataclasses import replace
 
 from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.state.stack_objects import (
-    CLOUD_CLEANUP,
-    read_stack_state,
-)
+from oxide_components.cluster.state.records import CleanupRecord
+from oxide_components.cluster.state.stack_objects import read_stack_state
 from oxide_components.cluster.storage.kept_volumes import (
     withdrawn_deletion_refusal,
 )
@@ -64,7 +62,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         state = read_stack_state(props.urn)
         refusal = destroy_refusal(props, state)
         # An update that removes the cluster does not pass `early_refusal`.
-        if not refusal and (cleanup := state.sibling(props.urn, CLOUD_CLEANUP)):
+        if not refusal and (cleanup := state.sibling(props.urn, CleanupRecord)):
             refusal = withdrawn_deletion_refusal(cleanup, state, props.run)
         if refusal:
             raise OxideError(with_state_advice(refusal, state, props.urn or ""))

@@ -9,10 +9,8 @@ Pulumi do not wait for its result.
 
 import shlex
 from pathlib import Path
-from typing import Final
 
-from oxide_components.cluster.state.records import GuardRecord
-from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.records import ApiGateRecord, CleanupRecord, GuardRecord
 from oxide_components.cluster.state.stack_objects import StackState, read_stack_state
 from oxide_components.cluster.storage.kept_volumes import withdrawn_deletion_refusal
 from oxide_components.cluster.teardown.obstacles import (
@@ -27,11 +25,6 @@ from oxide_components.engine.command_line import EngineCommand, engine_command
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
-_CHECKS: Final = {
-    ResourceType.CLOUD_CLEANUP: withdrawn_deletion_refusal,
-    ResourceType.API_GATE: own_provider_refusal,
-}
-
 
 def check_destroy(provider_urn: str, run: Run) -> None:
     command = engine_command()
@@ -40,9 +33,13 @@ def check_destroy(provider_urn: str, run: Run) -> None:
     state = read_stack_state(provider_urn)
     _check_guard(command, state, provider_urn, run)
     # A partial destroy has deleted the guard, and these checks are still needed.
-    for resource in state.of(*_CHECKS):
-        check = _CHECKS[ResourceType(resource.type)]
-        if resource.provider_urn == provider_urn and (refusal := check(resource, state, run)):
+    for cleanup in state.of(CleanupRecord):
+        is_own = cleanup.provider_urn == provider_urn
+        if is_own and (refusal := withdrawn_deletion_refusal(cleanup, state, run)):
+            raise OxideError(refusal)
+    for gate in state.of(ApiGateRecord):
+        is_own = gate.provider_urn == provider_urn
+        if is_own and (refusal := own_provider_refusal(gate, state, run)):
             raise OxideError(refusal)
 
 

@@ -9,6 +9,7 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.teardown.obstacles import DestroyGuardProps
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
@@ -161,7 +162,7 @@ def test_without_a_whole_cluster_the_volumes_are_kept_by_their_protection(stack)
 
 
 def test_a_secret_network_id_hides_no_volume(stack):
-    stack.cleanup["inputs"]["network_id"] = {"ciphertext": "v1:abc"}
+    stack.cleanup["inputs"]["network_id"] = {**SECRET_SIGNATURE, "ciphertext": "v1:abc"}
 
     assert "would be deleted: pvc-1\n" in stack.early_refusal("false")
 
