@@ -12,7 +12,6 @@ from typing import Any
 import yaml
 
 from lab.errors import LabError
-from oxide_components.commands.state.deployment import resources_of
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 from oxide_components.provider.nodes.kubernetes_version import KubernetesVersion
@@ -55,9 +54,9 @@ def read(pulumi: PulumiCli) -> RealStack:
         for update in history
         if (update["kind"], update["result"]) == _SUCCESSFUL_UPDATE
     ]
-    resources = resources_of(exported(pulumi))
+    state = exported(pulumi)
     clusters, nodes, kubernetes = (
-        [resource["outputs"] for resource in resources if resource["type"] == kind.type_token]
+        [resource.outputs for resource in state.of(kind.type_token)]
         for kind in (ClusterIdentity, Node, KubernetesVersion)
     )
     if not (deployed_configs and nodes and kubernetes) or len(clusters) != 1:

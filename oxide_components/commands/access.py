@@ -12,6 +12,8 @@ from typing import Any
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.cluster.machine_config.secret_drift import as_secrets_file, secrets_patch
+from oxide_components.cluster.state.clusters import uid_of
+from oxide_components.cluster.state.state import State
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.private_files import scratch_directory
@@ -19,10 +21,9 @@ from oxide_components.errors import OxideError
 from oxide_components.own_command import spelled
 
 from .advice import for_stack
-from .state.deployment import identities_of
 from .state.recorded_cluster import recorded_cluster
-from .state.rotated import current_outputs, keyring_of, with_keyrings
-from .state.stack import PulumiCli, warn_of_unfinished_clusters
+from .state.rotated import current_outputs, keyring_of
+from .state.stack import PulumiCli, warn_of_unfinished_clusters, with_keyrings
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}
 """
@@ -69,7 +70,7 @@ def access(pulumi: PulumiCli) -> str:
     """
     recorded = _credentials(pulumi)
     state = with_keyrings(pulumi)
-    warn_of_unfinished_clusters(pulumi, state)
+    warn_of_unfinished_clusters(pulumi, state.export)
     outputs = current_outputs(state, recorded)
     _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")
@@ -133,15 +134,12 @@ def _check_dates(configs: Mapping[str, str], stack: str | None) -> None:
         print(f"oxide: warning: {text}", file=sys.stderr)
 
 
-def _identity(state: Mapping[str, Any], outputs: Mapping[str, Any]) -> str:
+def _identity(state: State, outputs: Mapping[str, Any]) -> str:
     """
     Return the cluster's UID. A cluster from an older release of Oxide has no UID, so return a hash
     of its Kubernetes CA certificate instead.
     """
-    cluster = (outputs.get("join") or {}).get("name")
-    identities = (resource.get("outputs") or {} for resource in identities_of(state))
-    of_cluster = (identity for identity in identities if identity.get("cluster_name") == cluster)
-    uid = next((identity.get("uid") for identity in of_cluster), None)
+    uid = uid_of(state, (outputs.get("join") or {}).get("name"))
     return uid or _digest(_authority(outputs["kubeconfig"]) or outputs["talosconfig"])
 
 

@@ -14,14 +14,12 @@ from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
 
 from .output.streams import print_unfiltered
-from .state.accounts import Accounts
-from .state.stack import PulumiCli, exported
+from .state.stack import PulumiCli, accounts_of, exported
 
 
 def save_passphrase(pulumi: PulumiCli) -> None:
     """Save and print the passphrase, then label the volumes. Needs no running cluster."""
-    deployment = exported(pulumi, "--show-secrets")
-    state = State.of_export(deployment)
+    state = exported(pulumi, "--show-secrets")
     cleanup = _selected_cleanup(pulumi, state)
     passphrase = state.sibling(cleanup.urn, PassphraseRecord) if cleanup else None
     if not (cleanup and passphrase and passphrase.value):
@@ -31,7 +29,7 @@ def save_passphrase(pulumi: PulumiCli) -> None:
         )
     file = _write(cleanup.cluster_name, passphrase.value)
     print_unfiltered(passphrase.value)
-    client = api.client(Accounts(pulumi, deployment).of(cleanup))
+    client = api.client(accounts_of(pulumi, state).of(cleanup))
     project = Project(cleanup.cluster_name, client)
     volumes = project.volumes(int(cleanup.network_id))
     for volume in (*volumes, *inherited_volumes(project, volumes)):

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from oxide_components.cluster.state.secret_strings import credentials_in, random_words
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.output.secret_mask import SecretMask
 from oxide_components.commands.output.streams import printable
 from oxide_components.commands.state.recorded_secrets import recorded_plain_values, recorded_secrets
@@ -35,7 +36,8 @@ class Privacy:
             self._mask.hide(credentials_in(f"{key}: {without_braces}"))
         self._numbers: dict[str, int] = {}
 
-    def hide_secrets_of(self, state: Mapping[str, Any]) -> None:
+    def hide_secrets_of(self, export: Mapping[str, Any]) -> None:
+        state = State.of_export(export)
         secrets = recorded_secrets(state) - recorded_plain_values(state)
         self._mask.hide(filter(_GENERATED.fullmatch, secrets))
 

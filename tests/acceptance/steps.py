@@ -17,7 +17,7 @@ from lab.paths import ROOT
 from lab.tools.progress import duration
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.hetzner.client import ERRORS
-from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
+from oxide_components.cluster.state.state import State
 from oxide_components.errors import OxideError
 
 from .privacy import Privacy
@@ -115,18 +115,18 @@ class Recorder:
 
     def _node_details(self, state: Mapping[str, Any]) -> Iterator[str]:
         """Use the resources, because a failed first update leaves no stack outputs."""
-        resources = unwrapped(resources_of(state))
-        talosconfigs = [resource.get("inputs", {}).get("talosconfig") for resource in resources]
+        recorded = State.of_export(state)
+        talosconfigs = [resource.inputs.get("talosconfig") for resource in recorded.resources]
         talosconfig = next((text for text in talosconfigs if "contexts:" in str(text)), None)
         if talosconfig is None:
             return
         write_private(self.workspace.directory / "talosconfig", talosconfig)
-        for server in of_type(resources, SERVER):
-            for network in server.get("outputs", {}).get("networks") or ():
+        for server in recorded.of(SERVER):
+            for network in server.outputs.get("networks") or ():
                 for command in ("service", "dmesg", "logs kubelet"):
                     talosctl = ("talosctl", "--nodes", network["ip"], *command.split())
                     lines = self.privacy.public(self._output(*talosctl, seconds=30)).splitlines()
-                    yield f"{server['inputs']['name']}: talosctl {command}"
+                    yield f"{server.inputs['name']}: talosctl {command}"
                     shown = lines if command == "service" else lines[-_LOG_LINES:]
                     yield from (f"  {line[:_LINE_LENGTH]}" for line in shown)
 

@@ -20,6 +20,11 @@ def state_of(*resources: Mapping[str, Any], **deployment: Any) -> State:
     return State.of_export({"deployment": {"resources": list(resources), **deployment}})
 
 
+def creation(*, urn: str, type: str, inputs: Mapping[str, Any]) -> RecordedResource:  # noqa: A002
+    """Return a resource that a preview or a killed run was about to create."""
+    return RecordedResource({"urn": urn, "type": type, "inputs": inputs})
+
+
 def program_state(resources: Mapping[str, Mapping[str, Any]]) -> State:
     """Return what a program reads, from the `type` and `outputs` of each URN."""
     return State(

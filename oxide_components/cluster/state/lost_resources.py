@@ -1,8 +1,8 @@
 """Finds the Hetzner resources of a cluster that are missing from its stack's state."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from functools import cached_property
-from typing import Any, Final
+from typing import Any
 
 from hcloud import Client
 
@@ -13,32 +13,30 @@ from oxide_components.cluster.hetzner.project import public_address
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
 
-from .pending_creates import PARTS, Key, PendingCreate, existing_ids, matched, whole_of
-
-_NODE: Final = "oxide:index:Node"
+from .pending_creates import PARTS, Key, existing_ids, matched, whole_of
+from .records import NodeRecord, PrimaryIpRecord
+from .resource import RecordedResource
+from .resource_types import TYPE_PREFIX
+from .servers import last_known_server_ids
+from .state import State
 
 
 class View:
     """Compares an exported state with the resources in the stack's Hetzner project."""
 
-    def __init__(self, resources: Sequence[Mapping[str, Any]], client: Client) -> None:
+    def __init__(self, state: State, client: Client) -> None:
         self._client = client
-        self._nodes = [
-            resource.get("inputs") or {} for resource in resources if resource["type"] == _NODE
-        ]
-        self._addresses = [resource for resource in resources if resource["type"] == PRIMARY_IP]
-        self._server_ids = _recorded_servers(resources, self._nodes)
-        self._recorded = {
-            (resource["type"], str(resource["id"]))
-            for resource in resources
-            if resource["type"] in KINDS and resource.get("id")
-        }
+        self._state = state
+        self._server_ids = last_known_server_ids(state)
+        clouds = state.of(*KINDS)
+        self._recorded = {(resource.type, resource.id) for resource in clouds if resource.id}
         # Oxide's resources record server IDs, even if the servers are missing from the state.
-        own = [resource for resource in resources if resource["type"].startswith("oxide:index:")]
-        servers = {(SERVER, id_) for id_ in _texts(own, "server_id") if id_.isdigit()}
-        self._expected = self._recorded | servers
-        clouds = [resource.get("inputs") for resource in resources if resource["type"] in KINDS]
-        self._names = sorted({*_texts(own, "cluster_name"), *_texts(clouds, LABEL_CLUSTER)})
+        own = [resource for resource in state.resources if resource.type.startswith(TYPE_PREFIX)]
+        server_ids = {*resource.strings_under("server_id") for resource in own}
+        self._expected = self._recorded | {(SERVER, id_) for id_ in server_ids if id_.isdigit()}
+        names = {*resource.strings_under("cluster_name") for resource in own}
+        names.update(resource.labels.get(LABEL_CLUSTER, "") for resource in clouds)
+        self._names = sorted(names - {""})
 
     @cached_property
     def is_elsewhere(self) -> bool:
@@ -82,7 +80,7 @@ class View:
             key: resource for key, resource in self._labelled.items() if key not in self._recorded
         }
 
-    def lost(self, planned: Sequence[PendingCreate]) -> dict[str, str]:
+    def lost(self, planned: Sequence[RecordedResource]) -> dict[str, str]:
         """
         Return the IDs, by URN, of the `planned` resources that already exist at Hetzner and belong
         to this cluster.
@@ -93,7 +91,7 @@ class View:
         """
         ours = self._connected()
 
-        def is_own(creation: PendingCreate, key: Key) -> bool:
+        def is_own(creation: RecordedResource, key: Key) -> bool:
             uid = creation.labels.get(LABEL_UID)
             actual_uid = self.unrecorded[key].labels.get(LABEL_UID)
             return bool(actual_uid == uid if actual_uid and uid else key in ours)
@@ -106,7 +104,7 @@ class View:
         in_use = {
             creation.urn: str(public_net.primary_ipv4.id)
             for creation in planned
-            if creation.type == PRIMARY_IP and (public_net := self.public_net_for(creation.inputs))
+            if creation.type == PRIMARY_IP and (public_net := self.public_net_for(creation))
         }
         wholes = [
             creation
@@ -119,15 +117,15 @@ class View:
             **in_use,
         }
 
-    def public_net_for(self, inputs: Mapping[str, Any]) -> Any | None:
+    def public_net_for(self, address: RecordedResource) -> Any | None:
         """
         Return the current `public_net` of the control plane server that a `PrimaryIp` resource is
         for.
 
-        The labels in the resource's `inputs` identify the control plane. Return None if the server
+        The resource's labels identify the control plane. Return None if the server
         is not in the state, or has no primary IPv4 address.
         """
-        server = self._recorded_server(naming.node_name("", inputs.get("labels") or {}))
+        server = self._recorded_server(naming.node_name("", address.labels))
         return server.public_net if server and server.public_net.primary_ipv4 else None
 
     def moved_addresses(self) -> dict[str, str]:
@@ -137,16 +135,15 @@ class View:
         """
         # A first update that failed has recorded the primary IPs, but no `Node` yet.
         moved = {
-            before: str(public_net.ipv4.ip)
-            for address in self._addresses
-            if (before := (address.get("outputs") or {}).get("ipAddress"))
-            and (public_net := self.public_net_for(address.get("inputs") or {}))
+            primary_ip.address: str(public_net.ipv4.ip)
+            for primary_ip in self._state.of(PrimaryIpRecord)
+            if primary_ip.address and (public_net := self.public_net_for(primary_ip))
         }
-        for node in self._nodes:
-            server = self._recorded_server(node.get("node_name", ""))
-            is_public = node.get("public_address") != node.get("private_address")
-            if node.get("role") == naming.ROLE_CONTROL_PLANE and is_public and server:
-                moved[str(node["public_address"])] = public_address(server)
+        for node in self._state.of(NodeRecord):
+            server = self._recorded_server(node.node_name)
+            is_public = node.public_address != node.private_address
+            if node.role == naming.ROLE_CONTROL_PLANE and is_public and server:
+                moved[node.public_address] = public_address(server)
         return {before: now for before, now in moved.items() if now not in ("", before)}
 
     def _recorded_server(self, node: str) -> Any | None:
@@ -173,37 +170,6 @@ class View:
             if not (more := {key for group in groups if group & known for key in group} - ours):
                 return ours
             ours |= more
-
-
-def _recorded_servers(
-    resources: Sequence[Mapping[str, Any]], nodes: Sequence[Mapping[str, Any]]
-) -> dict[str, str]:
-    """Return the server IDs in the state, by node name."""
-    servers = [resource for resource in resources if resource["type"] == SERVER]
-    ids = {server.get("urn"): str(server["id"]) for server in servers}
-    labelled = {
-        name: str(server["id"])
-        for server in servers
-        if (name := naming.node_name("", (server.get("inputs") or {}).get("labels") or {}))
-    }
-    return labelled | {
-        # Prefer the ID of the hcloud server resource to the ID that the `Node` resource recorded.
-        # An interrupted run may have replaced the server without updating the `Node`.
-        str(node["node_name"]): ids.get(node.get("server_urn", ""), str(node.get("server_id")))
-        for node in nodes
-        if node.get("node_name")
-    }
-
-
-def _texts(value: Any, name: str) -> Iterator[str]:
-    """Yield every string under the key `name`, at any depth of a nested structure."""
-    if isinstance(value, Mapping):
-        if isinstance(text := value.get(name), str):
-            yield text
-        value = list(value.values())
-    if isinstance(value, list):
-        for inner in value:
-            yield from _texts(inner, name)
 
 
 def _needs(type_token: str, _id: str, resource: Any) -> Iterator[Key]:

@@ -1,8 +1,7 @@
 """Finds the Hetzner resources that a killed Pulumi run had started to create."""
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from hcloud import Client
 from hcloud.load_balancers import BoundLoadBalancer
@@ -13,26 +12,11 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_INDEX, LABEL_UID
 
-Key = tuple[str, str]
+from .records import HetznerRecord, PartRecord
+from .resource import RecordedResource
+
+type Key = tuple[str, str]
 """Pulumi type and ID of an object at Hetzner."""
-
-
-@dataclass(frozen=True, kw_only=True)
-class PendingCreate:
-    """A create operation that the engine started but did not finish."""
-
-    urn: str
-    type: str
-    inputs: Mapping[str, Any]
-
-    @classmethod
-    def of(cls, resource: Mapping[str, Any]) -> Self:
-        """Build a `PendingCreate` from a resource in an exported state."""
-        return cls(urn=resource["urn"], type=resource["type"], inputs=resource.get("inputs") or {})
-
-    @property
-    def labels(self) -> Mapping[str, str]:
-        return self.inputs.get("labels") or {}
 
 
 _ROLE: Final = (
@@ -54,16 +38,8 @@ only sets a value at Hetzner, so it is safe to repeat.
 """
 
 
-def pending_resources(deployment: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Return the resources of an exported stack whose creation is pending."""
-    operations = deployment.get("deployment", {}).get("pending_operations") or []
-    return [
-        operation["resource"] for operation in operations if operation.get("type") == "creating"
-    ]
-
-
 def existing_ids(
-    pending: Sequence[PendingCreate], client: Client, recorded: Collection[Key] = ()
+    pending: Sequence[RecordedResource], client: Client, recorded: Collection[Key] = ()
 ) -> dict[str, str]:
     """
     Find out which of the interrupted creates in `pending` did create a resource at Hetzner. Return
@@ -95,9 +71,9 @@ def existing_ids(
 
 
 def matched(
-    planned: Sequence[PendingCreate],
+    planned: Sequence[RecordedResource],
     candidates: Mapping[Key, Any],
-    is_own: Callable[[PendingCreate, Key], bool] = lambda *_: True,
+    is_own: Callable[[RecordedResource, Key], bool] = lambda *_: True,
 ) -> dict[str, str]:
     """
     Match the `planned` resources with the `candidates` that exist at Hetzner. Return the Hetzner
@@ -122,19 +98,19 @@ def matched(
     return result
 
 
-def _is_named(creation: PendingCreate, candidate: Any) -> bool:
+def _is_named(creation: RecordedResource, candidate: Any) -> bool:
     """
     Return whether the Hetzner resource `candidate` matches a pending create by name. An
     identifying label may be missing from `candidate`, but must not have a different value.
     """
     wanted = creation.labels
     labels = candidate.labels or {}
-    return candidate.name == creation.inputs.get("name") and all(
+    return candidate.name == creation.read_as(HetznerRecord).hetzner_name and all(
         labels.get(key) in (None, wanted.get(key)) for key in _ROLE
     )
 
 
-def _is_alike(creation: PendingCreate, candidate: Any) -> bool:
+def _is_alike(creation: RecordedResource, candidate: Any) -> bool:
     wanted = creation.labels
     labels = candidate.labels or {}
     # Match a server by labels only if they include its index. The other labels are the same for all
@@ -144,59 +120,60 @@ def _is_alike(creation: PendingCreate, candidate: Any) -> bool:
     )
 
 
-def _part_id(part: PendingCreate, client: Client) -> str | None:
+def _part_id(part: RecordedResource, client: Client) -> str | None:
     type_token, id_ = whole_of(part)
     whole = by_id(listing(client, KINDS[type_token]), id_)
-    return PARTS[part.type](whole, part.inputs) if whole else None
+    return PARTS[part.type](whole, part.read_as(PartRecord)) if whole else None
 
 
-def whole_of(part: PendingCreate) -> Key:
+def whole_of(part: RecordedResource) -> Key:
     """
     Return the Pulumi type and ID of the network or load balancer that contains a sub-resource.
     """
-    is_balancers = "/loadBalancer" in part.type
-    kind, name = (LOAD_BALANCER, "loadBalancerId") if is_balancers else (NETWORK, "networkId")
-    return kind, str(int(part.inputs[name]))
+    record = part.read_as(PartRecord)
+    if "/loadBalancer" in part.type:
+        return LOAD_BALANCER, str(int(record.load_balancer_id))
+    return NETWORK, str(int(record.network_id))
 
 
-def _subnet(network: BoundNetwork, inputs: Mapping[str, Any]) -> str | None:
+def _subnet(network: BoundNetwork, part: PartRecord) -> str | None:
     ranges = [subnet.ip_range for subnet in network.subnets or []]
-    return f"{network.id}-{inputs['ipRange']}" if inputs.get("ipRange") in ranges else None
+    return f"{network.id}-{part.ip_range}" if part.ip_range in ranges else None
 
 
-def _route(network: BoundNetwork, inputs: Mapping[str, Any]) -> str | None:
-    wanted = (inputs["destination"], inputs["gateway"])
+def _route(network: BoundNetwork, part: PartRecord) -> str | None:
+    wanted = (part.destination, part.gateway)
     routes = [(route.destination, route.gateway) for route in network.routes or []]
-    return f"{network.id}-{inputs['destination']}" if wanted in routes else None
+    return f"{network.id}-{part.destination}" if wanted in routes else None
 
 
-def _load_balancer_network(balancer: BoundLoadBalancer, inputs: Mapping[str, Any]) -> str | None:
-    network_id = int(str(inputs.get("networkId") or inputs["subnetId"]).split("-")[0])
+def _load_balancer_network(balancer: BoundLoadBalancer, part: PartRecord) -> str | None:
+    network_id = int(str(part.network_id or part.subnet_id).split("-")[0])
     if network_id not in [net.network.id for net in balancer.private_net or [] if net.network]:
         return None
     # Enable or disable the load balancer's public interface here. The hcloud provider does that
     # only while it creates the network attachment, and the run may have been killed after the
     # attachment but before that step.
-    wanted = inputs.get("enablePublicInterface", True)
+    wanted = part.is_public
     if balancer.public_net and balancer.public_net.enabled != wanted:
         switch = balancer.enable_public_interface if wanted else balancer.disable_public_interface
         switch().wait_until_finished()
     return f"{balancer.id}-{network_id}"
 
 
-def _load_balancer_service(balancer: BoundLoadBalancer, inputs: Mapping[str, Any]) -> str | None:
-    port = int(inputs["listenPort"])
+def _load_balancer_service(balancer: BoundLoadBalancer, part: PartRecord) -> str | None:
+    port = int(part.listen_port)
     ports = [service.listen_port for service in balancer.services or []]
     return f"{balancer.id}__{port}" if port in ports else None
 
 
-def _load_balancer_target(balancer: BoundLoadBalancer, inputs: Mapping[str, Any]) -> str | None:
-    server_id = int(inputs["serverId"])
+def _load_balancer_target(balancer: BoundLoadBalancer, part: PartRecord) -> str | None:
+    server_id = int(part.server_id)
     servers = [target.server.id for target in balancer.targets or [] if target.server]
     return f"lb-srv-tgt-{server_id}-{balancer.id}" if server_id in servers else None
 
 
-PARTS: Final[Mapping[str, Callable[[Any, Mapping[str, Any]], str | None]]] = {
+PARTS: Final[Mapping[str, Callable[[Any, PartRecord], str | None]]] = {
     "hcloud:index/networkSubnet:NetworkSubnet": _subnet,
     "hcloud:index/networkRoute:NetworkRoute": _route,
     "hcloud:index/loadBalancerNetwork:LoadBalancerNetwork": _load_balancer_network,
@@ -206,7 +183,7 @@ PARTS: Final[Mapping[str, Callable[[Any, Mapping[str, Any]], str | None]]] = {
 """
 Lookup functions for sub-resources, such as subnets, by Pulumi type.
 
-Each function takes the parent network or load balancer, and the sub-resource's inputs. It returns
+Each function takes the parent network or load balancer, and the sub-resource. It returns
 the sub-resource's ID in the format that terraform-provider-hcloud uses, or None if the sub-resource
 does not exist.
 """

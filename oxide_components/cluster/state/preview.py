@@ -2,9 +2,9 @@
 
 import json
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.clients.pulumi_errors import with_size_advice
@@ -12,6 +12,8 @@ from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.engine.properties import is_known, load
 
+from .records import PreviewedRecord
+from .resource import RecordedResource
 from .unknown_steps import unknown_steps
 
 _FRAME: Final = re.compile(r"^(error: )?(\S+ resource '\S+' has a problem: )?")
@@ -88,33 +90,13 @@ class Preview:
 def read(text: str) -> Preview:
     """Parse the output of `pulumi preview --json`."""
     digest = json.loads(text)
-    steps = {}
     refusals = []
     messages = []
     warnings = set()
     facts = {}
-    # A refresh step has a new state even if the update then deletes the resource.
-    entries = [entry for entry in digest.get("steps") or () if entry["op"] != "refresh"]
-    deleted = {entry["urn"] for entry in entries if entry["op"] == "delete"}
-    unknown = unknown_steps(entries, digest.get("diagnostics") or ())
-    # A replaced resource has a delete step and a create step with the same URN. Process deletions
-    # first, so that the create step is the one that stays in `steps`.
-    for entry in sorted(entries, key=lambda entry: "newState" in entry):
-        old = entry.get("oldState") or {}
-        new = entry.get("newState") or {}
-        state = new or old
-        if state.get("custom") and not state["type"].startswith("pulumi:"):
-            needs = state.get("dependencies", ())
-            wanted = new.get("inputs", {})
-            recorded = {**old.get("inputs", {}), **old.get("outputs", {})}
-            is_retained = bool(old.get("retainOnDelete"))
-            is_deleted_with = old.get("deletedWith") in deleted
-            step = Step(
-                entry["op"], state["type"], needs, recorded, wanted, is_retained, is_deleted_with
-            )
-            step = replace(step, unknown_with=unknown.get(entry["urn"], ""))
-            steps[entry["urn"]] = replace(step, op="same") if _moves_current(step) else step
-    for entry in digest.get("diagnostics") or ():
+    diagnostics = digest.get("diagnostics") or ()
+    entries = [*map(_entry, digest.get("steps") or ())]
+    for entry in diagnostics:
         urn = entry.get("urn", "")
         text = entry["message"].strip()
         if text.startswith(PLAN_DATA):
@@ -125,8 +107,56 @@ def read(text: str) -> Preview:
             messages.append((urn, text))
             if entry["severity"] == "warning":
                 warnings.add(text)
-    urns = {entry["urn"] for entry in digest.get("steps") or ()}
-    return Preview(steps, refusals, messages, warnings, facts, urns)
+    # A refresh step has a new state even if the update then deletes the resource.
+    steps = dict(_steps([entry for entry in entries if entry.op != "refresh"], diagnostics))
+    return Preview(steps, refusals, messages, warnings, facts, {entry.urn for entry in entries})
+
+
+def created_resources(text: str) -> list[RecordedResource]:
+    """Return what a preview creates. Raise ValueError or KeyError if it has no steps."""
+    steps = json.loads(text)["steps"]
+    return [RecordedResource(step["newState"]) for step in steps if step["op"] == "create"]
+
+
+class _Entry(NamedTuple):
+    op: str
+    urn: str
+    old: RecordedResource
+    """Empty for a new resource."""
+    new: PreviewedRecord | None
+
+
+def _entry(step: Mapping[str, Any]) -> _Entry:
+    new = PreviewedRecord(step["newState"]) if "newState" in step else None
+    return _Entry(step["op"], step["urn"], RecordedResource(step.get("oldState") or {}), new)
+
+
+def _steps(
+    entries: Sequence[_Entry], diagnostics: Sequence[Mapping[str, Any]]
+) -> Iterator[tuple[str, Step]]:
+    deleted = {entry.urn for entry in entries if entry.op == "delete"}
+    unknown = unknown_steps(
+        olds={entry.urn: entry.old for entry in entries},
+        news={entry.urn: entry.new for entry in entries if entry.new is not None},
+        unchanged={entry.urn for entry in entries if entry.op == "same"},
+        diagnostics=diagnostics,
+    )
+    # A replaced resource has a delete step and a create step with the same URN. Process deletions
+    # first, so that the create step is the one that stays.
+    for op, urn, old, new in sorted(entries, key=lambda entry: entry.new is not None):
+        resource = old if new is None else new
+        if resource.is_custom and not resource.type.startswith("pulumi:"):
+            step = Step(
+                op=op,
+                kind=resource.type,
+                dependencies=resource.dependencies,
+                recorded=old.latest_properties,
+                wanted={} if new is None else new.wanted,
+                is_retained=old.is_retained,
+                is_deleted_with=old.deleted_with in deleted,
+                unknown_with=unknown.get(urn, ""),
+            )
+            yield urn, replace(step, op="same") if _moves_current(step) else step
 
 
 def _moves_current(step: Step) -> bool:

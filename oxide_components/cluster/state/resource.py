@@ -1,4 +1,4 @@
-"""A resource in Pulumi's state. Only this module reads the fields of its JSON."""
+"""A resource in Pulumi's state. Only this module and `edits` know the fields of its JSON."""
 
 import builtins
 import json
@@ -71,12 +71,13 @@ class RecordedResource(Mapping[str, Any]):
 
     cluster_name: str = from_input("cluster_name", "")
     """Most of Oxide's own resources have it."""
+    node_name: str = from_input("node_name", "")
     labels: Mapping[str, str] = from_input("labels", {})
     """The labels of an object at Hetzner."""
 
     def __init__(self, stored: Mapping[str, Any]) -> None:
         self.stored = stored
-        """The JSON, for use in this package."""
+        """The JSON, for `State` and `edits`."""
 
     @classmethod
     def of_outputs(cls, urn: str, type_token: str, outputs: Mapping[str, Any]) -> Self:
@@ -118,13 +119,28 @@ class RecordedResource(Mapping[str, Any]):
 
     @cached_property
     def inputs(self) -> Mapping[str, Any]:
-        """For use in this package. Other code uses `props` or a record's attributes."""
-        return dict(unwrapped(self.stored.get("inputs") or {}))
+        """For `records` and `edits`. Other code uses `props` or a record's attributes."""
+        return dict(unwrapped(self.marked_inputs))
 
     @cached_property
     def outputs(self) -> Mapping[str, Any]:
-        """For use in this package. Other code uses `results` or a record's attributes."""
+        """For `records` and `edits`. Other code uses `results` or a record's attributes."""
         return dict(unwrapped(self.stored.get("outputs") or {}))
+
+    @property
+    def marked_inputs(self) -> Mapping[str, Any]:
+        """The inputs with their secrets still wrapped, to decide what must be masked."""
+        return self.stored.get("inputs") or {}
+
+    @property
+    def latest_properties(self) -> dict[str, Any]:
+        return {**self.inputs, **self.outputs}
+
+    @property
+    def declared_manifest(self) -> dict[str, Any] | None:
+        """A Kubernetes object as the program has declared it. None for any other resource."""
+        is_object = self.inputs.keys() >= {"apiVersion", "kind", "metadata"}
+        return dict(self.inputs) if is_object else None
 
     @property
     def manifest(self) -> dict[str, Any]:
@@ -137,6 +153,10 @@ class RecordedResource(Mapping[str, Any]):
     def mentions(self, text: str) -> bool:
         """Return whether the text occurs anywhere in the outputs."""
         return text in str(self.outputs)
+
+    def strings_under(self, key: str) -> Iterator[str]:
+        """Yield every string that has this key, at any depth outside of secrets."""
+        return _strings_under(key, self.stored)
 
     def props[P](self, kind: builtins.type[P]) -> P:
         """Return the inputs as the dataclass `kind`, such as `RosterProps`."""
@@ -174,3 +194,13 @@ def _readable(value: Any, default: Any) -> Any:
 
 def _entries(values: Any, kind: type) -> list[Any]:
     return [load(kind, value) for value in _readable(values, ())]
+
+
+def _strings_under(key: str, value: Any) -> Iterator[str]:
+    if isinstance(value, Mapping):
+        if isinstance(text := value.get(key), str):
+            yield text
+        value = list(value.values())
+    if isinstance(value, list):
+        for inner in value:
+            yield from _strings_under(key, inner)

@@ -1,6 +1,9 @@
 """The names by which a state and a preview know Oxide's resource types."""
 
 from enum import StrEnum
+from typing import Final
+
+TYPE_PREFIX: Final = "oxide:index:"
 
 
 class ResourceType(StrEnum):

@@ -7,14 +7,21 @@ The reader of a stack's state, for the command, the provider and the program.
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Any, Self, overload
+from typing import Any, Self, cast, overload
 
 from oxide_components.common.facts import naming
 from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.engine.command_line import matches_urn
 
-from .records import ApiGateRecord, ComponentRecord, IdentityRecord, RosterRecord, StackRecord
+from .records import (
+    ComponentRecord,
+    HelmReleaseRecord,
+    IdentityRecord,
+    OxideRecord,
+    StackRecord,
+)
 from .resource import RecordedResource
+from .resource_types import ResourceType
 
 
 class State:
@@ -24,9 +31,12 @@ class State:
         self,
         resources: Iterable[RecordedResource] = (),
         operations: Iterable[tuple[str, RecordedResource]] = (),
+        export: Mapping[str, Any] = frozendict(),
     ) -> None:
         self.resources = list(resources)
         self._operations = list(operations)
+        self.export = export
+        """The JSON, to import or to search. Empty unless this is a whole exported state."""
         self._records: dict[type[RecordedResource], list[Any]] = {}
         self._clusters: dict[str, State] = {}
 
@@ -38,13 +48,19 @@ class State:
             (operation.get("type", ""), RecordedResource(operation["resource"]))
             for operation in deployment.get("pending_operations") or ()
         )
-        return cls(map(RecordedResource, deployment.get("resources") or ()), operations)
+        return cls(map(RecordedResource, deployment.get("resources") or ()), operations, export)
 
     def __contains__(self, urn: object) -> bool:
         return urn in self._by_urn
 
-    def get(self, urn: str | None) -> RecordedResource | None:
-        return self._by_urn.get(urn or "")
+    def get[R: RecordedResource = RecordedResource](
+        self, urn: str | None, kind: type[R] | None = None
+    ) -> R | None:
+        """Return None unless the state has the resource, and it has the type of `kind`."""
+        resource = self._by_urn.get(urn or "")
+        if resource is None or kind is None:
+            return cast(R | None, resource)
+        return resource.read_as(kind) if resource.type == kind.type_token else None
 
     @overload
     def of[R: RecordedResource](
@@ -110,15 +126,17 @@ class State:
     @property
     def stack_outputs(self) -> Mapping[str, Any]:
         root = self.first(StackRecord)
-        return root.outputs if root else {}
+        return root.exported if root else {}
 
     @cached_property
+    def cluster_sources(self) -> list[OxideRecord]:
+        """The resources that show a cluster in which the stack has nodes, with its credentials."""
+        kinds = ResourceType.ROSTER, ResourceType.API_GATE, ResourceType.CLUSTER_IDENTITY
+        return [source.read_as(OxideRecord) for source in self.of(*kinds)]
+
+    @property
     def cluster_names(self) -> list[str]:
-        """The clusters in which the stack has nodes."""
-        sources = self.of(
-            RosterRecord.type_token, ApiGateRecord.type_token, IdentityRecord.type_token
-        )
-        return list(dict.fromkeys(source.cluster_name for source in sources))
+        return list(dict.fromkeys(source.cluster_name for source in self.cluster_sources))
 
     def of_cluster(self, name: str) -> State:
         """Return what Oxide's components declare for one cluster, without replaced objects."""
@@ -164,5 +182,8 @@ def _is_declared_by_oxide(resource: RecordedResource) -> bool:
         return True
     if naming.TYPE_CILIUM_RELEASE in resource.urn:
         # This component accepts the program's provider, and passes its own to all children.
-        return resource.inputs.get("name") == "cilium" or "-metadata-policy" in resource.urn
+        return (
+            resource.read_as(HelmReleaseRecord).release_name == "cilium"
+            or "-metadata-policy" in resource.urn
+        )
     return is_in_oxide(resource.provider_urn) and resource.provider_urn.endswith("-kubernetes")

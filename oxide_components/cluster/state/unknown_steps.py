@@ -5,14 +5,16 @@ Pulumi does not render a chart or manifest whose inputs or provider are unknown.
 has a `delete` step for each of its objects.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 from oxide_components.clients.pulumi_errors import is_incomplete_preview, is_unknown_provider
+from oxide_components.common.formats.urns import name_of
 
-_Entry = Mapping[str, Any]
+from .records import HelmReleaseRecord
+from .resource import RecordedResource
 
-_RELEASE: Final = "kubernetes:helm.sh/v3:Release"
+type _Diagnostic = Mapping[str, Any]
 
 _RENDERED_BY_PROVIDER: Final = (
     "kubernetes:helm.sh/v4:Chart",
@@ -23,45 +25,44 @@ _RENDERED_BY_PROVIDER: Final = (
 """These warn of unknown inputs. Their predecessors render in the program, and do not."""
 
 
-def unknown_steps(entries: Sequence[_Entry], diagnostics: Sequence[_Entry]) -> dict[str, str]:
+def unknown_steps(
+    olds: Mapping[str, RecordedResource],
+    news: Mapping[str, RecordedResource],
+    unchanged: Collection[str],
+    diagnostics: Sequence[_Diagnostic],
+) -> dict[str, str]:
     """Map the URN of each such step to its chart, manifest or release, such as `Chart shop`."""
-    staying = {entry["urn"]: entry["newState"] for entry in entries if "newState" in entry}
-    parents = {state.get("parent") for state in staying.values()}
+    parents = {resource.parent for resource in news.values()}
     empty = {
-        urn: state["type"]
-        for urn, state in staying.items()
-        if state["type"].startswith("kubernetes:") and not state.get("custom")
+        urn: resource
+        for urn, resource in news.items()
+        if resource.type.startswith("kubernetes:") and not resource.is_custom
         if urn not in parents
     }
-    old_states = {entry["urn"]: entry.get("oldState", {}) for entry in entries}
-    unchanged = {entry["urn"] for entry in entries if entry["op"] == "same"}
-
     unknown = {}
-    for urn in old_states.keys() - staying.keys():
+    for urn in olds.keys() - news.keys():
         owner = urn
-        while owner and owner not in staying:
-            owner = old_states.get(owner, {}).get("parent", "")
+        while owner in olds and owner not in news:
+            owner = olds[owner].parent
         if owner not in empty:
             continue
+        kind = empty[owner].type
         # The preview masks the kubeconfig, so any changed provider may be unknown.
-        has_known_provider = old_states[urn].get("provider", "").rpartition("::")[0] in unchanged
-        if not (has_known_provider and _has_known_inputs(owner, empty[owner], diagnostics)):
-            unknown[urn] = f"{empty[owner].rpartition(':')[2]} {_name(owner)}"
+        has_known_provider = olds[urn].provider_urn in unchanged
+        if not (has_known_provider and _has_known_inputs(owner, kind, diagnostics)):
+            unknown[urn] = f"{kind.rpartition(':')[2]} {name_of(owner)}"
     for entry in diagnostics:
         urn = entry.get("urn", "")
-        if staying.get(urn, {}).get("type") == _RELEASE and is_unknown_provider(entry["message"]):
-            unknown[urn] = f"Helm release {_name(urn)}"
+        is_release = urn in news and news[urn].type == HelmReleaseRecord.type_token
+        if is_release and is_unknown_provider(entry["message"]):
+            unknown[urn] = f"Helm release {name_of(urn)}"
     return unknown
 
 
-def _has_known_inputs(urn: str, kind: str, diagnostics: Sequence[_Entry]) -> bool:
+def _has_known_inputs(urn: str, kind: str, diagnostics: Sequence[_Diagnostic]) -> bool:
     # The warning of a manifest has no URN, but names it.
     return kind in _RENDERED_BY_PROVIDER and not any(
-        entry.get("urn") == urn or f"{kind}:{_name(urn)} " in entry["message"]
+        entry.get("urn") == urn or f"{kind}:{name_of(urn)} " in entry["message"]
         for entry in diagnostics
         if is_incomplete_preview(entry["message"])
     )
-
-
-def _name(urn: str) -> str:
-    return urn.split("::", 3)[3]

@@ -8,13 +8,17 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Final
 
-from oxide_components.clients.hetzner.api import FIREWALL, SERVER
 from oxide_components.clients.hetzner.client import suggested_fix
 from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.cluster.hetzner.manual_changes import added_rules
 from oxide_components.cluster.hetzner.stock import TRIAL
+from oxide_components.cluster.state.records import (
+    AutoscaledPoolRecord,
+    FirewallRecord,
+    RosterRecord,
+    ServerRecord,
+)
 from oxide_components.commands.state.accounts import token_fix, token_source
-from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport
@@ -77,8 +81,7 @@ def firewall_findings(survey: Survey) -> Iterator[Finding]:
                     "firewall", problem, f"run `{access.close_command}`", Severity.WARNING
                 )
     declared = {
-        firewall.get("name"): firewall.get("rules") or ()
-        for firewall in survey.cluster.inputs(FIREWALL)
+        firewall.hetzner_name: firewall.rules for firewall in survey.cluster.own.of(FirewallRecord)
     }
     firewalls = survey.servers.firewalls if survey.servers else ()
     for firewall in (firewall for firewall in firewalls if firewall.name in declared):
@@ -193,8 +196,7 @@ def _unexpected(survey: Survey, report: NodeReport) -> Iterator[Finding]:
 
 
 def _recorded_addresses(survey: Survey) -> set[str]:
-    servers = of_type(resources_of(survey.cluster.deployment), SERVER)
-    return {(server.get("outputs") or {}).get("ipv4Address", "") for server in servers}
+    return {server.public_address for server in survey.cluster.state.of(ServerRecord)}
 
 
 def stock_findings(survey: Survey) -> Iterator[Finding]:
@@ -210,13 +212,11 @@ def stock_findings(survey: Survey) -> Iterator[Finding]:
             types = wanted.server_type, *wanted.fallback_types
             pools[types, report.server.location.name].append(wanted.pool)
             yield from _cheaper(survey, catalogue, report, types)
-    for pool in survey.cluster.inputs("AutoscaledPool"):
-        # Each option is a value of the cluster autoscaler's `--nodes` flag, in the form
-        # min:max:type:location:name.
-        options = filter(None, (pool.get("option"), *(pool.get("fallback_options") or ())))
+    for pool in survey.cluster.own.of(AutoscaledPoolRecord):
+        options = filter(None, (pool.option, *pool.fallback_options))
         if groups := [option.lower().split(":") for option in options]:
             types = tuple(group[2] for group in groups)
-            yield from _autoscaler_ends(catalogue, types, groups[0][3], pool["pool"])
+            yield from _autoscaler_ends(catalogue, types, groups[0][3], pool.pool)
     for (types, location), names in pools.items():
         if catalogue.end_reason(types[0], location):
             yield _not_sold(catalogue, types, location, listed([*dict.fromkeys(names)]))
@@ -318,10 +318,14 @@ def _priced(catalogue: Catalogue, server_type: str, other: str, location: str) -
 
 def removed_pool_findings(survey: Survey) -> Iterator[Finding]:
     """Yield a finding for each autoscaled pool whose removal has not finished."""
-    rosters = [roster for roster in survey.cluster.inputs("Roster") if "autoscaled_pools" in roster]
-    wanted = {name for roster in rosters for name in roster["autoscaled_pools"]}
-    for pool in survey.cluster.inputs("AutoscaledPool"):
-        if rosters and pool["pool"] not in wanted:
+    rosters = [
+        roster
+        for roster in survey.cluster.own.of(RosterRecord)
+        if roster.autoscaled_pools is not None
+    ]
+    wanted = {*(roster.autoscaled_pools or ()) for roster in rosters}
+    for pool in survey.cluster.own.of(AutoscaledPoolRecord):
+        if rosters and pool.pool not in wanted:
             problem = "was removed from the settings, but its removal has not finished"
             step = "run `pulumi up`, which resumes it or reports the cause"
-            yield Consequence(f"pool {pool['pool']}", problem, step)
+            yield Consequence(f"pool {pool.pool}", problem, step)

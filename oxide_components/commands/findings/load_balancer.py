@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from typing import Any
 
-from oxide_components.clients.hetzner.api import LOAD_BALANCER
-from oxide_components.commands.state.deployment import TYPE_PREFIX, of_type, resources_of
+from oxide_components.cluster.state.records import KubernetesProviderRecord, LoadBalancerRecord
 from oxide_components.commands.survey.cluster import Survey
-from oxide_components.common.facts.naming import KUBERNETES_PROVIDER, api_load_balancer_name
+from oxide_components.common.facts.naming import api_load_balancer_name
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
+from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.errors import listed
 
 from .finding import Finding
@@ -18,10 +18,10 @@ def load_balancer_findings(survey: Survey) -> Iterator[Finding]:
         return
     name = api_load_balancer_name(survey.cluster.name)
     live = {str(balancer.id): balancer for balancer in survey.servers.load_balancers}
-    for recorded in of_type(resources_of(survey.cluster.deployment), LOAD_BALANCER):
-        if recorded["inputs"].get("name") != name:
+    for recorded in survey.cluster.state.of(LoadBalancerRecord):
+        if recorded.hetzner_name != name:
             continue
-        balancer = live.get(recorded["id"])
+        balancer = live.get(recorded.id)
         if problem := _problem(survey, balancer):
             finding = Finding(f"load balancer {name}", problem, repair_step(survey))
             # An update adds the port and the targets late, and removes a target while it restarts.
@@ -31,8 +31,8 @@ def load_balancer_findings(survey: Survey) -> Iterator[Finding]:
 
 def repair_step(survey: Survey) -> str:
     """A refresh would fail at a Kubernetes provider of the program that uses the load balancer."""
-    providers = of_type(resources_of(survey.cluster.deployment), KUBERNETES_PROVIDER)
-    has_own_provider = any(TYPE_PREFIX not in provider["urn"] for provider in providers)
+    providers = survey.cluster.state.of(KubernetesProviderRecord)
+    has_own_provider = any(not is_in_oxide(provider.urn) for provider in providers)
     return "run `oxide recover`" if has_own_provider else "run `pulumi up --refresh`"
 
 

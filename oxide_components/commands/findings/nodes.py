@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.clients.kubernetes.stale_nodes import (
     is_stale,
     registration_command,
@@ -17,11 +16,16 @@ from oxide_components.cluster.identity.protections import has_encryption_setting
 from oxide_components.cluster.machine_config.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
 from oxide_components.cluster.nodes.unreachable import boot_menu_advice
-from oxide_components.commands.state.deployment import preview_needs_api
+from oxide_components.cluster.state.clusters import preview_needs_api
+from oxide_components.cluster.state.records import (
+    AutoscaledPoolRecord,
+    ConfigCheckRecord,
+    FirewallRecord,
+    IdentityRecord,
+)
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.firewall_rules import (
-    FOR_CURRENT,
     OPEN_FIREWALL,
     OPEN_FIREWALL_WITH_CHARTS,
     covers_port,
@@ -47,7 +51,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
         return
     admitted = survey.cluster.admin_cidrs
     open_it = f"`{OPEN_FIREWALL}`"
-    if preview_needs_api(survey.cluster.deployment):
+    if preview_needs_api(survey.cluster.state):
         open_it = f"`{OPEN_FIREWALL_WITH_CHARTS}`"
     if lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
@@ -56,12 +60,7 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     elif address := survey.refused_address:
         wanted = json.dumps([*admitted, f"{address}/32"])
         step = f"run `pulumi config set adminCidrs '{wanted}'`, then {open_it}"
-        rules = (
-            rule
-            for firewall in survey.cluster.inputs(FIREWALL)
-            for rule in firewall.get("rules") or ()
-        )
-        if any(str(rule.get("description")).endswith(FOR_CURRENT) for rule in rules):
+        if any(firewall.allows_current for firewall in survey.cluster.own.of(FirewallRecord)):
             step = f"run {open_it}"
         yield Finding(
             "firewall",
@@ -86,16 +85,13 @@ def _lost_admin_cidrs(survey: Survey) -> list[str]:
     that the actual firewall at Hetzner no longer allows.
     """
     recorded = {
-        firewall.get("name"): firewall.get("rules") or ()
-        for firewall in survey.cluster.inputs(FIREWALL)
+        firewall.hetzner_name: firewall.sources_by_port
+        for firewall in survey.cluster.own.of(FirewallRecord)
     }
     lost = set[str]()
     if survey.servers:
         for firewall in survey.servers.firewalls:
-            before = [
-                (rule.get("port"), rule.get("sourceIps"))
-                for rule in recorded.get(firewall.name, ())
-            ]
+            before = recorded.get(firewall.name, ())
             after = [(rule.port, rule.source_ips) for rule in firewall.rules]
             lost |= _to_talos(before) - _to_talos(after)
     return sorted(lost)
@@ -224,7 +220,7 @@ def silent_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def drift_findings(survey: Survey) -> Iterator[Finding]:
-    pools = {inputs["pool"]: inputs for inputs in survey.cluster.inputs("AutoscaledPool")}
+    pools = {pool.pool: pool for pool in survey.cluster.own.of(AutoscaledPoolRecord)}
     for node in survey.nodes:
         paused_by = node.recorded.held if node.recorded else {}
         if open_ := {kind: text for kind, text in node.drift.items() if kind not in paused_by}:
@@ -240,13 +236,13 @@ def drift_findings(survey: Survey) -> Iterator[Finding]:
             step = f"to continue, remove {settings} and run `pulumi up`"
             problem = f"has {', '.join(waiting)}, because of {settings}"
             yield Finding(node.name, problem, step, Severity.WARNING)
-        pool = pools.get(node.server.labels.get(LABEL_POOL)) if node.server else None
-        if pool and node.server and node.server.labels.get(LABEL_CONFIG) != pool["config"]:
-            severity = Severity.WARNING if pool.get("held") else Severity.PROBLEM
-            step = f"remove {pool['held']} and run" if pool.get("held") else "run"
+        pool = pools.get(node.server.labels.get(LABEL_POOL, "")) if node.server else None
+        if pool and node.server and node.server.labels.get(LABEL_CONFIG) != pool.config:
+            severity = Severity.WARNING if pool.held else Severity.PROBLEM
+            step = f"remove {pool.held} and run" if pool.held else "run"
             step += " `pulumi up`, which replaces it"
             finding = Finding(node.name, "has an outdated config", step, severity)
-            yield finding.as_consequence(when=not pool.get("held"))
+            yield finding.as_consequence(when=not pool.held)
 
 
 def _type_fix(survey: Survey, report: NodeReport) -> str:
@@ -294,8 +290,8 @@ def encryption_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def _has_encryption_setting(survey: Survey) -> bool:
-    checks = [*survey.cluster.inputs("ClusterIdentity"), *survey.cluster.inputs("ConfigCheck")]
-    return any(has_encryption_setting(check.get("node_profiles", "")) for check in checks)
+    checks = (*survey.cluster.own.of(IdentityRecord), *survey.cluster.own.of(ConfigCheckRecord))
+    return any(has_encryption_setting(check.node_profiles) for check in checks)
 
 
 def address_findings(survey: Survey) -> Iterator[Finding]:

@@ -5,9 +5,8 @@ from copy import deepcopy
 from pathlib import Path
 from typing import Any, Final
 
-from oxide_components.commands.state.deployment import resources_of
+from oxide_components.cluster.state.records import KubernetesProviderRecord
 from oxide_components.commands.state.stack import PulumiCli, exported
-from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.project_file import (
     DISABLED_PROVIDERS,
@@ -55,11 +54,8 @@ def _check_unused(file: Path, project: dict[str, Any]) -> None:
 
 
 def _has_default_provider(stack: str) -> bool:
-    return any(
-        resource["type"] == KUBERNETES_PROVIDER
-        and resource["urn"].rpartition("::")[2].partition("_")[0] == "default"
-        for resource in resources_of(exported(PulumiCli(stack)))
-    )
+    providers = exported(PulumiCli(stack)).of(KubernetesProviderRecord)
+    return any(provider.name.partition("_")[0] == "default" for provider in providers)
 
 
 def _with_entry(file: Path, content: bytes, project: dict[str, Any]) -> bytes:

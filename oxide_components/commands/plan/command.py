@@ -11,12 +11,13 @@ from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.nodes.node_props import NodeProps
 from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.state.clusters import apis_of
 from oxide_components.cluster.state.preview import Preview, Step
 from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import print_json, print_unfiltered, publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
-from oxide_components.commands.state.deployment import apis_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli, initial_state
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
@@ -367,9 +368,8 @@ def _with_observations(next_plan: Plan, preview: Preview, pulumi: PulumiCli) -> 
     return replace(next_plan, obstacles=obstacles, claims=claim_losses(preview, apis.values()))
 
 
-def _other_runs(state: Mapping[str, Any], pulumi: PulumiCli) -> Iterator[str]:
-    begun = state.get("deployment", {}).get("pending_operations") or ()
-    if names := [operation["resource"]["urn"].rpartition("::")[2] for operation in begun]:
+def _other_runs(state: State, pulumi: PulumiCli) -> Iterator[str]:
+    if names := [resource.name for resource in state.pending]:
         fix = for_stack("wait for it, or finish it with `oxide recover`", pulumi.stack)
         yield f"Another run is changing {listed(names)}, or was killed: {fix}"
 

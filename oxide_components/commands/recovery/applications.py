@@ -4,17 +4,17 @@ Updates a stack whose program has a Kubernetes provider that cannot reach the cl
 Such a provider fails a refresh. If it renders a chart, it also fails every preview and update.
 """
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
 from oxide_components.clients.kubernetes.kubeconfig import credentials, is_for_cluster
 from oxide_components.clients.pulumi_errors import is_aborted_program, is_unreachable_cluster
+from oxide_components.cluster.state.clusters import apis_of
 from oxide_components.cluster.state.preview import Preview
+from oxide_components.cluster.state.records import KubernetesProviderRecord
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.plan.preview import next_run
-from oxide_components.commands.state.deployment import apis_of, of_type, resources_of, unwrapped
 from oxide_components.commands.state.stack import PulumiCli, exported, is_confirmed
-from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError
 
@@ -24,17 +24,12 @@ _HEALTH_CHECK_TIMEOUT: Final = 30.0
 """Seconds after a repair until the API load balancer forwards to its targets."""
 
 
-def provider_errors(deployment: Mapping[str, Any]) -> list[str]:
+def provider_errors(state: State) -> list[str]:
     """Return an error for each API address that is down, and on which a refresh would fail."""
-    providers = of_type(resources_of(deployment), KUBERNETES_PROVIDER)
-    configs = [unwrapped(provider.get("inputs", {})) for provider in providers]
-    kubeconfigs = [
-        config.get("kubeconfig", "")
-        for config in configs
-        if config.get("skipUpdateUnreachable") != "true"
-    ]
+    providers = state.of(KubernetesProviderRecord)
+    kubeconfigs = [provider.kubeconfig for provider in providers if not provider.skips_unreachable]
     errors = []
-    for name, api in apis_of(deployment, QUICK_API_TIMEOUT):
+    for name, api in apis_of(state, QUICK_API_TIMEOUT):
         own = [credentials(text) for text in kubeconfigs if is_for_cluster(text, name)]
         for server in sorted({access.servers[0] for access in own}):
             if reason := api.not_ready_reason(server):
@@ -53,7 +48,7 @@ def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
     print("Previewing update, to see whether it needs the Kubernetes API", flush=True)
     preview = next_run(pulumi)
     if fails_only_at_charts(preview):
-        excludes = excluded_patterns(preview, resources_of(exported(pulumi)))
+        excludes = excluded_patterns(preview, exported(pulumi))
         print(partial_plan(preview, excludes), flush=True)
         if not confirmed and not is_confirmed("up"):
             return 1
@@ -66,8 +61,8 @@ def update_during_outage(pulumi: PulumiCli, *, confirmed: bool) -> int:
     return pulumi.show("up", *yes)
 
 
-def _wait_for_providers(deployment: Mapping[str, Any]) -> None:
-    if not comes_true(lambda: not provider_errors(deployment), _HEALTH_CHECK_TIMEOUT, interval=2):
+def _wait_for_providers(state: State) -> None:
+    if not comes_true(lambda: not provider_errors(state), _HEALTH_CHECK_TIMEOUT, interval=2):
         raise OxideError(
             "The first update has not restored the Kubernetes API. Fix its errors above, or follow "
             "`oxide diagnose`. If a chart has stopped the update early, make it depend on the "

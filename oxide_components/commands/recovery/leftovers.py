@@ -5,28 +5,23 @@ import os
 import re
 import shutil
 import tempfile
-from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
-from oxide_components.commands.state.deployment import resources_of
+from oxide_components.cluster.state.records import OxideRecord
+from oxide_components.cluster.state.state import State
 from oxide_components.common.process.private_files import remove_abandoned
 from oxide_components.errors import listed
 from oxide_components.settings.schema.settings import BackupSettings
 
 
-def remove_leftovers(deployment: Mapping[str, Any], *, quietly: bool = False) -> None:
-    """
-    Delete the temporary files that earlier runs have left on this machine. `deployment` is the
-    stack's state, exported with `--show-secrets`.
-    """
-    inputs = (resource.get("inputs") or {} for resource in resources_of(deployment))
-    named = (values.get("etcd_snapshot_directory") for values in inputs)
+def remove_leftovers(state: State, *, quietly: bool = False) -> None:
+    """Delete the temporary files of earlier runs on this machine. Needs `--show-secrets`."""
     parents = {tempfile.gettempdir(), ".", BackupSettings().directory}
-    parents |= {directory for directory in named if isinstance(directory, str) and directory}
+    named = {resource.read_as(OxideRecord).snapshot_directory for resource in state.resources}
+    parents |= named - {""}
     removed = [directory for parent in sorted(parents) for directory in remove_abandoned(parent)]
-    removed += _remove_credentials(json.dumps(deployment))
+    removed += _remove_credentials(json.dumps(state.export))
     if removed and not quietly:
         print(
             f"deleted temporary files of earlier runs: {listed([*map(str, removed)])}", flush=True

@@ -1,22 +1,21 @@
 """Finds the clusters in which a refresh would replace a lost volume or load balancer."""
 
-from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.cluster.state.records import CleanupRecord
+from oxide_components.cluster.state.state import State
 from oxide_components.cluster.storage.bindings import reservable_losses
 from oxide_components.cluster.storage.restore_stop import lost_objects
-from oxide_components.commands.state.deployment import of_type, resources_of
 from oxide_components.commands.state.recorded_cluster import recorded_clusters
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.comparison import StackComparison, can_compare
 from oxide_components.errors import OxideError
 
 
-def reconnect_commands(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> list[str]:
+def reconnect_commands(pulumi: PulumiCli, state: State) -> list[str]:
     """Return one command for each such cluster. One that cannot be checked blocks no repair."""
-    if not of_type(resources_of(deployment), "CloudCleanup"):
+    if not state.of(CleanupRecord):
         return []
     commands = []
     clusters = recorded_clusters(pulumi)

@@ -11,13 +11,14 @@ from collections.abc import Sequence
 from functools import cache
 
 from oxide_components.cluster.state.preview import Preview
-from oxide_components.commands.state.deployment import TYPE_PREFIX, Resource
+from oxide_components.cluster.state.resource_types import TYPE_PREFIX
+from oxide_components.cluster.state.state import State
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.common.formats.urns import is_in_oxide, name_of, type_of
 from oxide_components.engine.command_line import matches_urn
 
 
-def excluded_patterns(preview: Preview, resources: Sequence[Resource]) -> list[str]:
+def excluded_patterns(preview: Preview, state: State) -> list[str]:
     """
     Return the values of `--exclude` for everything but the previewed changes of the clusters.
 
@@ -29,10 +30,9 @@ def excluded_patterns(preview: Preview, resources: Sequence[Resource]) -> list[s
     def spares_cluster(pattern: str) -> bool:
         return not any(matches_urn([pattern], urn) for urn in needed)
 
-    unreached = {resource["urn"] for resource in resources}.difference(preview.urns)
+    unreached = {resource.urn for resource in state.resources}.difference(preview.urns)
     postponed = {urn for urn in preview.steps if not is_in_oxide(urn)} - needed
-    # `delete` marks the old object of an unfinished replacement.
-    replaced = {resource["urn"] for resource in resources if resource.get("delete")}
+    replaced = {resource.urn for resource in state.resources if resource.is_replaced}
     patterns = set(filter(spares_cluster, [KUBERNETES_OBJECTS]))
     for urn in unreached | postponed | replaced:
         of_type = f"**{type_of(urn)}::**"

@@ -10,6 +10,7 @@ from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.cluster.hetzner.stock import NoTrialServerError
 from oxide_components.cluster.nodes.replacement import Loss, Replacement, Target
 from oxide_components.cluster.scheduling.rescheduling import maybe_local_warning
+from oxide_components.cluster.state.clusters import preview_needs_api
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout
 from oxide_components.commands.plan.preview import next_run
@@ -17,7 +18,6 @@ from oxide_components.commands.question import confirms
 from oxide_components.commands.recovery.applications import fails_only_at_charts, provider_errors
 from oxide_components.commands.recovery.lost_volumes import reconnect_commands
 from oxide_components.commands.recovery.recover import refresh_and_update
-from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.state.stack import PulumiCli, exported
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed

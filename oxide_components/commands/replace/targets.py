@@ -1,12 +1,10 @@
 """Read from the state what `oxide replace` needs: the settings of the last `pulumi up`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
 
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner.api import PRIMARY_IP, SERVER
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.connection import (
     DESTROY,
@@ -19,20 +17,20 @@ from oxide_components.cluster.nodes.node_props import NodeConfigProps, NodeProps
 from oxide_components.cluster.nodes.replacement import Target
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.commands.state.accounts import Accounts
-from oxide_components.commands.state.deployment import (
-    Resource,
-    identities_of,
-    of_type,
-    require_cluster,
-    resources_of,
-    unwrapped,
+from oxide_components.cluster.state.clusters import form_of, require_cluster, uid_of
+from oxide_components.cluster.state.records import (
+    BootstrapRecord,
+    NodeConfigRecord,
+    NodeRecord,
+    PrimaryIpRecord,
+    RosterRecord,
+    ServerRecord,
 )
-from oxide_components.commands.state.recorded_cluster import form_of
-from oxide_components.commands.state.stack import PulumiCli, exported
+from oxide_components.cluster.state.state import State
+from oxide_components.commands.state.accounts import Accounts
+from oxide_components.commands.state.stack import PulumiCli, accounts_of, exported
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.engine.properties import load
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 from oxide_components.settings.argument_messages import with_arguments
@@ -47,34 +45,33 @@ def targets_of(
     The settings come from `NodeConfig` and `Roster`, which a run records before it changes a node.
     A failed or killed run may never have reached the node's own `Node` resource.
     """
-    deployment = exported(pulumi, "--show-secrets")
-    require_cluster(deployment)
-    finder = _TargetFinder(deployment, Accounts(pulumi, deployment))
+    state = exported(pulumi, "--show-secrets")
+    require_cluster(state)
+    finder = _TargetFinder(state, accounts_of(pulumi, state))
     targets = filter(None, (finder.target(name, new_address=new_address) for name in names))
     return sorted(targets, key=lambda target: not target.props.is_control_plane)
 
 
 class _TargetFinder:
-    def __init__(self, deployment: Mapping[str, Any], accounts: Accounts) -> None:
-        self._deployment = deployment
+    def __init__(self, state: State, accounts: Accounts) -> None:
+        self._state = state
         self._accounts = accounts
-        self._resources = resources_of(deployment)
-        self._configs = self._by_node("NodeConfig")
-        self._nodes = self._by_node("Node")
+        self._configs = {config.node_name: config for config in state.of(NodeConfigRecord)}
+        self._nodes = {node.node_name: node for node in state.of(NodeRecord)}
         self._clusters: dict[str, tuple[RosterProps, dict[str, BoundServer]]] = {}
 
     def target(self, name: str, *, new_address: bool) -> Target | None:
         config, roster = self._settings(name)
         edits_state = new_address and config.wanted.role == ROLE_CONTROL_PLANE
-        if edits_state and self._deployment["deployment"].get("pending_operations"):
+        if edits_state and self._state.pending:
             # `pulumi stack import` would drop them.
             raise OxideError("An update is running or was killed. Wait, or run `oxide recover`")
-        if roster["urn"] not in self._clusters:
-            self._clusters[roster["urn"]] = self._cluster(roster)
-        cluster, servers = self._clusters[roster["urn"]]
+        if roster.urn not in self._clusters:
+            self._clusters[roster.urn] = self._cluster(roster)
+        cluster, servers = self._clusters[roster.urn]
         if (server := servers.get(name)) is None or server.status == "deleting":
             return None
-        server_ids = [resource.get("id") for resource in of_type(self._resources, SERVER)]
+        server_ids = [recorded.id for recorded in self._state.of(ServerRecord)]
         if str(server.id) not in server_ids:
             raise OxideError(f"The server of {name} is not in the state. Run `oxide recover`")
         if edits_state and not cluster.kubeconfig:
@@ -90,7 +87,7 @@ class _TargetFinder:
                 "Check that your IP address is in adminCidrs. If Hetzner's console shows that no "
                 f"control plane boots, {fix}"
             )
-            raise OxideError(with_arguments(text, form_of([roster], self._resources)))
+            raise OxideError(with_arguments(text, form_of(self._state, roster)))
         skipped = [other for other in cluster.skip_nodes if other != name]
         props = inputs_of_server(replace(cluster, skip_nodes=skipped), config.wanted, server)
         if (recorded := self._recorded(name, server)) and recorded.private_address:
@@ -101,45 +98,38 @@ class _TargetFinder:
             wanted=config.wanted,
             location=server.location.name,
             recorded=recorded,
-            form=form_of([roster], self._resources),
+            form=form_of(self._state, roster),
             is_bootstrapped=self._is_bootstrapped(cluster.cluster_name),
             retains_address=any(
-                address.get("retainOnDelete") and address["inputs"].get("name") == f"{name}-ipv4"
-                for address in of_type(self._resources, PRIMARY_IP)
+                address.is_retained and address.hetzner_name == f"{name}-ipv4"
+                for address in self._state.of(PrimaryIpRecord)
             ),
         )
 
-    def _by_node(self, kind: str) -> dict[str, Resource]:
-        return {
-            resource["inputs"]["node_name"]: resource for resource in of_type(self._resources, kind)
-        }
-
-    def _settings(self, name: str) -> tuple[NodeConfigProps, Mapping[str, Any]]:
+    def _settings(self, name: str) -> tuple[NodeConfigProps, RosterRecord]:
         if name not in self._configs:
             names = listed(sorted(self._configs), 12) or "none"
             raise OxideError(
                 f"{name} is not a node of this stack (its nodes: {names}). If {name} is an "
                 "autoscaled node, drain it and delete its server instead"
             )
-        inputs = unwrapped(self._configs[name]["inputs"])
+        config = self._configs[name]
         rosters = [
             roster
-            for roster in of_type(self._resources, "Roster")
-            if roster["inputs"]["cluster_name"] == inputs["cluster_name"]
+            for roster in self._state.of(RosterRecord)
+            if roster.cluster_name == config.cluster_name
         ]
-        if not (rosters and inputs.get("image_id")):
+        if not (rosters and config.image_id):
             raise OxideError(
                 f"The state lacks the settings that are needed to reinstall {name}. Run `pulumi "
                 "up` first, with an existing snapshot if talos.image is set"
             )
         # Each separately declared pool has its own.
-        own = max(
-            rosters, key=lambda roster: name in load(RosterProps, unwrapped(roster["inputs"])).names
-        )
-        return load(NodeConfigProps, inputs), own
+        own = max(rosters, key=lambda roster: name in roster.props(RosterProps).names)
+        return config.props(NodeConfigProps), own
 
-    def _cluster(self, roster: Mapping[str, Any]) -> tuple[RosterProps, dict[str, BoundServer]]:
-        cluster = load(RosterProps, unwrapped(roster["inputs"]))
+    def _cluster(self, roster: RosterRecord) -> tuple[RosterProps, dict[str, BoundServer]]:
+        cluster = roster.props(RosterProps)
         run = Run(account=self._accounts.of(roster))
         name = cluster.cluster_name
         if has_expired(cluster.talosconfig):
@@ -147,18 +137,13 @@ class _TargetFinder:
         handovers = run.shared(Handovers, name)
         # A replacement waits for no node that lacks a Node object: it may be replaced next.
         handovers.record_staying(())
-        for identity in identities_of(self._deployment):
-            outputs = identity.get("outputs") or {}
-            if outputs.get("cluster_name") == name and (uid := outputs.get("uid")):
-                handovers.record_uid(uid)
-        ids = {
-            node: resource["inputs"].get("server_id", "")
-            for node, resource in self._nodes.items()
-            if resource["inputs"]["cluster_name"] == name
-        }
+        if uid := uid_of(self._state, name):
+            handovers.record_uid(uid)
+        nodes = (node for node in self._nodes.values() if node.cluster_name == name)
+        ids = {node.node_name: node.server_id for node in nodes}
         servers = Project.of(run, name).by_node(ids)
         # After a failed run, the outputs also list the control planes that have yet to leave.
-        before = load(RosterProps, unwrapped(roster["outputs"])).control_planes
+        before = roster.results(RosterProps).control_planes
         running = [
             endpoint
             for endpoint in before
@@ -174,9 +159,9 @@ class _TargetFinder:
 
     def _recorded(self, name: str, server: BoundServer) -> NodeProps | None:
         if node := self._nodes.get(name):
-            recorded = load(NodeProps, unwrapped(node["outputs"]))
+            recorded = node.results(NodeProps)
             if recorded.server_id == str(server.id):
-                return replace(recorded, held=node["inputs"].get("held", ""))
+                return replace(recorded, held=node.held)
         return None
 
     def _is_bootstrapped(self, cluster: str) -> bool:
@@ -186,12 +171,8 @@ class _TargetFinder:
         Also True if the stack only has workers of a cluster that another stack has created.
         """
         has_control_planes = any(
-            (config["inputs"]["cluster_name"], config["inputs"]["role"])
-            == (cluster, ROLE_CONTROL_PLANE)
+            (config.cluster_name, config.role) == (cluster, ROLE_CONTROL_PLANE)
             for config in self._configs.values()
         )
-        names = (
-            bootstrap["inputs"]["cluster_name"]
-            for bootstrap in of_type(self._resources, "Bootstrap")
-        )
+        names = (bootstrap.cluster_name for bootstrap in self._state.of(BootstrapRecord))
         return cluster in names or not has_control_planes

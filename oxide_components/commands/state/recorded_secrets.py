@@ -2,22 +2,16 @@
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from oxide_components.cluster.state.records import ConfigCheckRecord, IdentityRecord
+from oxide_components.cluster.state.resource import RecordedResource, is_secret, secret_value
+from oxide_components.cluster.state.resource_types import TYPE_PREFIX
 from oxide_components.cluster.state.secret_strings import credentials_in
+from oxide_components.cluster.state.state import State
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.compression import unpack
-
-from .deployment import (
-    TYPE_PREFIX,
-    Resource,
-    is_secret,
-    of_type,
-    resources_of,
-    secret_value,
-    unwrapped,
-)
 
 _GENERATED: Final = re.compile(
     r"kubeconfig|talosconfig|machine_?configuration|userData"
@@ -36,10 +30,10 @@ class _Leaf(NamedTuple):
     is_secret: bool
 
 
-def recorded_secrets(deployment: Mapping[str, Any]) -> set[str]:
-    secrets = set(secret_patches(deployment))
+def recorded_secrets(state: State) -> set[str]:
+    secrets = set(secret_patches(state))
     generated_lines = set()
-    for leaf in {leaf for leaf in _leaves(deployment) if leaf.is_secret}:
+    for leaf in {leaf for leaf in _leaves(state.export) if leaf.is_secret}:
         if _GENERATED.search(leaf.path):
             text = f"{leaf.path.split('/')[-2]}: {unpack(leaf.text)}"
             generated_lines.update(text.replace(r"\n", "\n").splitlines())
@@ -48,11 +42,10 @@ def recorded_secrets(deployment: Mapping[str, Any]) -> set[str]:
     return secrets.union(*map(credentials_in, generated_lines))
 
 
-def secret_patches(deployment: Mapping[str, Any]) -> Iterator[str]:
+def secret_patches(state: State) -> Iterator[str]:
     """Yield the last update's secret patches, and the values of its partly secret patches."""
-    for resource in of_type(resources_of(deployment), "ClusterIdentity", "ConfigCheck"):
-        profiles = unwrapped(resource["inputs"].get("node_profiles")) or "[]"
-        for profile in json.loads(unpack(profiles)):
+    for check in (*state.of(IdentityRecord), *state.of(ConfigCheckRecord)):
+        for profile in json.loads(unpack(check.node_profiles or "[]")):
             for patch in profile["patches"]:
                 if patch["is_secret"]:
                     yield patch["text"]
@@ -60,21 +53,21 @@ def secret_patches(deployment: Mapping[str, Any]) -> Iterator[str]:
                     yield from go_yaml.values(patch["text"])
 
 
-def recorded_plain_values(deployment: Mapping[str, Any]) -> set[str]:
+def recorded_plain_values(state: State) -> set[str]:
     """Return names, IDs, addresses and versions."""
-    leaves = _leaves([*map(_public_properties, resources_of(deployment))])
+    leaves = _leaves([*map(_public_properties, state.resources)])
     return {leaf.text for leaf in leaves if not leaf.is_secret}
 
 
-def _public_properties(resource: Resource) -> list[Any]:
+def _public_properties(resource: RecordedResource) -> list[Any]:
     """
     Return the properties of a resource that need no masking.
 
     Errors can quote a secret, and a Helm value may have been plain in the last update.
     """
-    inputs = resource.get("inputs") or {}
-    name = resource["urn"].rpartition("::")[2]
-    if resource["type"].startswith(("hcloud:", TYPE_PREFIX)):
+    inputs = resource.marked_inputs
+    name = resource.urn.rpartition("::")[2]
+    if resource.type.startswith(("hcloud:", TYPE_PREFIX)):
         return [name, inputs]
     return [name, *map(inputs.get, ("name", "namespace", "metadata", "chart"))]
 

@@ -9,15 +9,19 @@ import sys
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from getpass import getpass
 from typing import Any
 
+from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.pulumi_errors import PASSPHRASE, NoPassphraseError, error_of
+from oxide_components.cluster.state.clusters import outputs_of, require_cluster, unfinished_clusters
+from oxide_components.cluster.state.records import AuthoritiesRecord, IdentityRecord
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.output.relay import run_relayed
 from oxide_components.errors import OxideError
 
-from .deployment import identities_of, outputs_of, require_cluster, unfinished_clusters
+from .accounts import Accounts
 
 
 class PulumiCli:
@@ -143,24 +147,34 @@ def is_confirmed(verb: str) -> bool:
         return False
 
 
-def exported(pulumi: PulumiCli, *options: str) -> dict[str, Any]:
-    """Return the stack's state, as `pulumi stack export` prints it."""
-    deployment: dict[str, Any] = json.loads(pulumi.read("stack", "export", *options))
-    return deployment
+def exported(pulumi: PulumiCli, *options: str) -> State:
+    return State.of_export(json.loads(pulumi.read("stack", "export", *options)))
 
 
-def warn_of_unfinished_clusters(pulumi: PulumiCli, deployment: Mapping[str, Any]) -> None:
+def import_state(pulumi: PulumiCli, state: State) -> None:
+    """Replace the stack's state. Pulumi encrypts the secrets of `--show-secrets` again."""
+    pulumi.write(json.dumps(state.export), "stack", "import")
+
+
+def with_keyrings(pulumi: PulumiCli) -> State:
+    """Export the state, and decrypt it only if a CA rotation has recorded new CAs in it."""
+    state = exported(pulumi)
+    return exported(pulumi, "--show-secrets") if state.of(AuthoritiesRecord) else state
+
+
+def warn_of_unfinished_clusters(pulumi: PulumiCli, export: Mapping[str, Any]) -> None:
     """They have no outputs yet, so a command without `--cluster` selects the other cluster."""
-    if pulumi.cluster or len(identities_of(deployment)) < 2:
+    state = State.of_export(export)
+    if pulumi.cluster or len(state.of(IdentityRecord)) < 2:
         return
-    for name in unfinished_clusters(deployment):
+    for name in unfinished_clusters(state):
         text = f"this ignores the unfinished cluster {name}. To select it, add `--cluster {name}`"
         print(f"oxide: warning: {text}", file=sys.stderr)
 
 
 @lru_cache(maxsize=1)
-def initial_state(pulumi: PulumiCli) -> dict[str, Any]:
-    """Return the decrypted state from the start of the command. Never change or import it."""
+def initial_state(pulumi: PulumiCli) -> State:
+    """Return the decrypted state from the start of the command. Never import it."""
     return exported(pulumi, "--show-secrets")
 
 
@@ -168,3 +182,16 @@ def initial_state(pulumi: PulumiCli) -> dict[str, Any]:
 def stack_config(pulumi: PulumiCli) -> dict[str, Any]:
     """Return the decrypted config from the start of the command."""
     return dict(json.loads(pulumi.read("config", "--show-secrets", "--json")))
+
+
+def stack_account(pulumi: PulumiCli) -> Account:
+    """Return the Hetzner account from the stack's config or the environment."""
+    settings = stack_config(pulumi)
+    token, endpoint = (
+        settings.get(f"hcloud:{key}", {}).get("value") or "" for key in ("token", "endpoint")
+    )
+    return Account(token=token, endpoint=endpoint).with_environment()
+
+
+def accounts_of(pulumi: PulumiCli, state: State) -> Accounts:
+    return Accounts(state, partial(stack_account, pulumi))

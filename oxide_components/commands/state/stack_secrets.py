@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from oxide_components.clients.pulumi_errors import PASSPHRASE, PulumiError
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.cluster.state.secret_strings import parts_of, random_words
 from oxide_components.commands.output.streams import allow, hide
 from oxide_components.common.formats.patch_text import patch_text
@@ -17,7 +18,6 @@ from oxide_components.components.machine_config.dry_run import strings_in
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.schema.charts import CiliumModes
 
-from .deployment import of_type, resources_of
 from .recorded_secrets import recorded_plain_values, recorded_secrets
 from .stack import PulumiCli, initial_state, stack_config
 
@@ -79,8 +79,8 @@ def hide_stack_secrets(pulumi: PulumiCli, *, needs_config: bool) -> None:
         secrets |= _with_parts(recorded_secrets(state)) - plain
         hide(secrets)
     allow(plain - secrets)
-    for node in of_type(resources_of(state), "Node", "NodeConfig"):
-        allow(strings_in([node["inputs"].get(key) for key in _NODE_NAMES]))
+    for node in state.of(ResourceType.NODE, ResourceType.NODE_CONFIG):
+        allow(strings_in([node.marked_inputs.get(key) for key in _NODE_NAMES]))
 
 
 def _with_parts(texts: Iterable[str]) -> set[str]:

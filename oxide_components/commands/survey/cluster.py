@@ -27,9 +27,10 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.identity.admin_address import stranger_address
 from oxide_components.cluster.nodes.condition_status import unmet_conditions
 from oxide_components.cluster.nodes.health import Health
+from oxide_components.cluster.nodes.recorded_nodes import RecordedNode
 from oxide_components.cluster.nodes.view import NodeView
 from oxide_components.commands.output.streams import allow
-from oxide_components.commands.state.recorded_cluster import RecordedCluster, RecordedNode
+from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.errors import OxideError, listed
 from oxide_components.settings.catalogue import Catalogue
 

@@ -14,7 +14,7 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.cluster.hetzner.ownership import belongs, stack_label_in
 from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 from oxide_components.cluster.state.lost_resources import View
-from oxide_components.commands.state.deployment import of_type, resources_of, unwrapped
+from oxide_components.cluster.state.records import NodeConfigRecord, TalosImageRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, LABEL_CLUSTER, LABEL_POOL
 from oxide_components.settings.catalogue import Catalogue, catalogue_of
@@ -44,21 +44,21 @@ def image_ids(cluster: RecordedCluster) -> dict[str, str | None]:
     The resources take precedence, because a failed run does not update the stack outputs.
     """
     built = {
-        image["outputs"]["architecture"]: unwrapped(image["outputs"].get("image_id"))
-        for image in of_type(resources_of(cluster.deployment), "TalosImage")
-        if image["inputs"]["cluster_name"] == cluster.name
+        image.architecture: image.image_id
+        for image in cluster.state.of(TalosImageRecord)
+        if image.cluster_name == cluster.name
     }
     exported = cluster.join.get("images") or {}
     # If talos.image has changed, the nodes' settings have the new ID.
-    used = {inputs.get("image_id") for inputs in cluster.inputs("NodeConfig")} - {None, ""}
+    used = {config.image_id for config in cluster.own.of(NodeConfigRecord)} - {""}
     return {key: id_ for key, id_ in exported.items() if id_ in used or not used} | built
 
 
 def servers_of(cluster: RecordedCluster, client: Client) -> Servers:
     """Fetch the cluster's servers and related objects. Raises the hcloud client's errors."""
-    view = cluster.accounts.view(cluster.account, cluster.deployment, client)
+    view = cluster.accounts.view(cluster.account, cluster.state, client)
     ids = image_ids(cluster)
-    stack = stack_label_in(resources_of(cluster.deployment)[-1]["urn"])
+    stack = stack_label_in(cluster.state.resources[-1].urn)
     with ThreadPoolExecutor() as threads:
         servers = threads.submit(lambda: view.servers_of_nodes)
         images = threads.map(lambda id_: id_ and by_id(client.images, id_), ids.values())
@@ -100,7 +100,7 @@ def _unrecorded(cluster: RecordedCluster, view: View) -> Iterator[str]:
         # `oxide replace --new-address` gives a worker an IP that is never in the state.
         if type_token == SERVER or (type_token == PRIMARY_IP and resource.assignee_id):
             continue
-        is_of_cluster = belongs(resource.labels, cluster.name, cluster.identity.get("uid"))
+        is_of_cluster = belongs(resource.labels, cluster.name, cluster.identity_record.uid)
         if is_of_cluster and resource.labels.get(LABEL_POOL) in pools:
             yield f"{KINDS[type_token]} {resource.name}"
 
@@ -112,7 +112,7 @@ def prices_of(
     Fetch server types, availability and billing data, and the disk size of each type in GB. Raises
     the hcloud client's errors.
     """
-    subnet = IPv4Network(cluster.identity.get("worker_subnet_cidr") or "0.0.0.0/0")
+    subnet = IPv4Network(cluster.identity_record.worker_subnet_cidr or "0.0.0.0/0")
     with ThreadPoolExecutor() as threads:
         types = threads.submit(client.server_types.get_all)
         billing = look_up_billing(client, cluster.name, subnet, [*servers.by_node.values()])

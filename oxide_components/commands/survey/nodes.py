@@ -20,9 +20,9 @@ from oxide_components.clients.talos.volume_status import VolumeStatus
 from oxide_components.cluster.machine_config.config_diff import api_server_tag, summary
 from oxide_components.cluster.nodes.health import Health
 from oxide_components.cluster.nodes.journal import Do
+from oxide_components.cluster.nodes.recorded_nodes import RecordedNode
 from oxide_components.cluster.nodes.steps import config_changes, needs_system, needs_type, steps
 from oxide_components.cluster.nodes.view import NodeView, Power
-from oxide_components.commands.state.recorded_cluster import RecordedNode
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.errors import OxideError
 

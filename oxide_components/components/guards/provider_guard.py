@@ -185,8 +185,7 @@ class ProviderGuard:
         chosen = pulumi.Output.from_input(given.identifier)
         identifier = chosen.apply(lambda text: text or cluster.name)
         urn = await pulumi.create_urn(args.name, args.type_, args.opts.parent).future()
-        providers = (await recorded_state()).of(KubernetesProviderRecord)
-        recorded = next((provider for provider in providers if provider.urn == urn), None)
+        recorded = (await recorded_state()).get(urn, KubernetesProviderRecord)
         previous = recorded.kubeconfig if recorded else ""
         step = await _next_step(cluster, recorded, await identifier.future())
         if step == _Step.USE_KUBECONFIG:

@@ -36,7 +36,9 @@ class Stack:
     def select(self) -> None:
         """Make the fake command answer for this stack."""
         identity = {"cluster_name": self.cluster or "prod", "uid": self.uid}
-        resources = [{"type": "oxide:index:ClusterIdentity", "outputs": identity}]
+        resources = [
+            {"type": "oxide:index:ClusterIdentity", "inputs": identity, "outputs": identity}
+        ]
         answers: dict[str, Any] = {
             "stack output": {
                 "kubeconfig": self.text,

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from oxide_components.cluster.state.clusters import outputs_of
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.advice import for_stack
-from oxide_components.commands.state.deployment import outputs_of
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.errors import OxideError
 from tests.support import ROOT

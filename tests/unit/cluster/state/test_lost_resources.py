@@ -7,9 +7,11 @@ import pytest
 
 from oxide_components.clients.hetzner.api import KINDS, LOAD_BALANCER, NETWORK, PRIMARY_IP, SERVER
 from oxide_components.cluster.state.lost_resources import View
-from oxide_components.cluster.state.pending_creates import PendingCreate, existing_ids
+from oxide_components.cluster.state.pending_creates import existing_ids
+from oxide_components.cluster.state.resource import RecordedResource
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_UID
+from tests.support.states import creation, state_of
 
 GROUP = "hcloud:index/placementGroup:PlacementGroup"
 FIREWALL = "hcloud:index/firewall:Firewall"
@@ -68,8 +70,8 @@ IDENTITY = {"type": "oxide:index:ClusterIdentity", "id": "demo", "inputs": {"clu
 NODE = {"type": "oxide:index:Node", "id": "demo-cp-1", "inputs": {"server_id": "1"}}
 
 
-def _planned(type_token: str, name: str, uid: str | None = None, **inputs: Any) -> PendingCreate:
-    return PendingCreate(
+def _planned(type_token: str, name: str, uid: str | None = None, **inputs: Any) -> RecordedResource:
+    return creation(
         urn=name, type=type_token, inputs={"name": name, "labels": _labels(uid), **inputs}
     )
 
@@ -86,19 +88,19 @@ def test_a_project_without_any_recorded_object_is_detected_as_wrong() -> None:
     recorded = {"type": SERVER, "id": "1", "inputs": {"labels": {"cluster": "demo"}}}
     other = _project(servers=[_server(7, "demo-cp-1", network=8, group=9)])
 
-    assert View([recorded], other).is_elsewhere
-    assert not View([recorded], CLUSTER).is_elsewhere
+    assert View(state_of(recorded), other).is_elsewhere
+    assert not View(state_of(recorded), CLUSTER).is_elsewhere
     # A refresh with the wrong token has dropped the server, but the node still refers to it.
-    assert View([IDENTITY, NODE], other).is_elsewhere
-    assert not View([IDENTITY, NODE], CLUSTER).is_elsewhere
+    assert View(state_of(IDENTITY, NODE), other).is_elsewhere
+    assert not View(state_of(IDENTITY, NODE), CLUSTER).is_elsewhere
 
 
 def test_any_project_is_accepted_before_an_object_is_recorded() -> None:
-    assert not View([IDENTITY], _project()).is_elsewhere
+    assert not View(state_of(IDENTITY), _project()).is_elsewhere
 
 
 def test_the_lost_server_network_and_firewall_of_a_node_are_found() -> None:
-    lost_ids = View([IDENTITY, NODE], CLUSTER).lost(PLANNED)
+    lost_ids = View(state_of(IDENTITY, NODE), CLUSTER).lost(PLANNED)
 
     assert lost_ids == {"demo": "10", "demo-worker": "40", "demo-cp-1": "1"}
 
@@ -109,7 +111,7 @@ def test_objects_of_another_cluster_with_the_same_name_are_not_adopted() -> None
     """
     group = {"type": GROUP, "id": "99", "inputs": {"labels": {"cluster": "demo"}}}
 
-    assert View([IDENTITY, group], CLUSTER).lost(PLANNED) == {}
+    assert View(state_of(IDENTITY, group), CLUSTER).lost(PLANNED) == {}
 
 
 @pytest.mark.parametrize(("uid", "expected"), [("ours", {"demo": "10"}), ("theirs", {})])
@@ -118,25 +120,23 @@ def test_a_matching_cluster_uid_is_enough_to_adopt_an_object(
 ) -> None:
     project = _project(networks=[_object(10, "demo", uid)])
 
-    assert View([IDENTITY], project).lost([_planned(NETWORK, "demo", "ours")]) == expected
+    assert View(state_of(IDENTITY), project).lost([_planned(NETWORK, "demo", "ours")]) == expected
 
 
 def test_an_object_with_another_uid_is_never_adopted() -> None:
     project = _project(servers=[_server(1, "demo-cp-1", network=10, group=31, uid="theirs")])
     planned = [_planned(SERVER, "demo-cp-1", "ours")]
 
-    assert View([IDENTITY, NODE], project).lost(planned) == {}
+    assert View(state_of(IDENTITY, NODE), project).lost(planned) == {}
 
 
 @pytest.mark.parametrize(("resource", "id_"), [(NODE, "10-10.0.1.0/24"), (IDENTITY, None)])
 def test_a_subnet_is_adopted_only_if_its_network_belongs_to_the_cluster(
     resource: dict[str, Any], id_: str | None
 ) -> None:
-    subnet = PendingCreate(
-        urn="subnet", type=SUBNET, inputs={"networkId": 10, "ipRange": "10.0.1.0/24"}
-    )
+    subnet = creation(urn="subnet", type=SUBNET, inputs={"networkId": 10, "ipRange": "10.0.1.0/24"})
 
-    assert View([IDENTITY, resource], CLUSTER).lost([subnet]).get("subnet") == id_
+    assert View(state_of(IDENTITY, resource), CLUSTER).lost([subnet]).get("subnet") == id_
 
 
 def _labelled(id_: int, name: str, **labels: Any) -> SimpleNamespace:
@@ -151,9 +151,9 @@ def test_the_address_of_another_clusters_server_is_never_adopted() -> None:
     foreign_server = _server(1, "demo-cp-1", network=10, group=31)
     foreign_server.labels = {**labels, LABEL_UID: "theirs"}
     foreign_server.public_net.primary_ipv4 = SimpleNamespace(id=9)
-    planned = PendingCreate(urn="ip", type=PRIMARY_IP, inputs={"labels": {**labels, **UID}})
+    planned = creation(urn="ip", type=PRIMARY_IP, inputs={"labels": {**labels, **UID}})
 
-    assert View([IDENTITY], _project(servers=[foreign_server])).lost([planned]) == {}
+    assert View(state_of(IDENTITY), _project(servers=[foreign_server])).lost([planned]) == {}
 
 
 def test_renamed_objects_are_found_by_their_labels() -> None:
@@ -179,9 +179,9 @@ def test_renamed_objects_are_found_by_their_labels() -> None:
         server.placement_group = None
         server.public_net = SimpleNamespace(primary_ipv4=None, firewalls=[])
 
-    def planned(type_token: str, name: str, **labels: Any) -> PendingCreate:
+    def planned(type_token: str, name: str, **labels: Any) -> RecordedResource:
         inputs = {"name": name, "labels": naming.labels("demo", **labels) | UID}
-        return PendingCreate(urn=f"{type_token} {name}", type=type_token, inputs=inputs)
+        return creation(urn=f"{type_token} {name}", type=type_token, inputs=inputs)
 
     creates = [
         planned(NETWORK, "demo"),
@@ -195,7 +195,7 @@ def test_renamed_objects_are_found_by_their_labels() -> None:
     ids = {"10": 0, "40": 1, "30": 2, "31": 3, "1": 4, "2": 5}
     expected = {creates[index].urn: id_ for id_, index in ids.items()}
 
-    assert View([IDENTITY], project).lost(creates) == expected
+    assert View(state_of(IDENTITY), project).lost(creates) == expected
     # A killed engine's pending creations are matched in the same way.
     assert existing_ids(creates, project) == expected
     assert existing_ids(creates, project, [(SERVER, "1")]).keys() == expected.keys() - {
@@ -220,7 +220,7 @@ def test_a_node_keeps_its_recorded_server_despite_changed_name_and_labels() -> N
     unlabelled = SimpleNamespace(id=7, name="demo-cp-2", labels={})
     labels = {"role": "control-plane", "pool": "cp", "index": 2}
     project = _project(servers=[unlabelled, _labelled(8, "demo-cp-1", **labels)])
-    view = View(recorded, project)
+    view = View(state_of(*recorded), project)
 
     assert {node: server.id for node, server in view.servers_of_nodes.items()} == {
         "demo-cp-1": 7,

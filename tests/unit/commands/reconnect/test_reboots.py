@@ -20,8 +20,8 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.bootstrap import restore_label
 from oxide_components.cluster.bootstrap.bootstrap_props import BootstrapNode, BootstrapProps
 from oxide_components.commands.reconnect.traffic import TIMEOUT as POD_TIMEOUT
-from oxide_components.commands.state.deployment import SECRET_SIGNATURE
 from oxide_components.common.facts import naming
+from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
 from oxide_components.common.process import progress
 from oxide_components.engine.run import Run
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY

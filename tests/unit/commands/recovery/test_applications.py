@@ -6,14 +6,15 @@ from pathlib import Path
 
 import pytest
 
+from oxide_components.cluster.state.clusters import preview_needs_api
 from oxide_components.commands.recovery import applications, recover
 from oxide_components.commands.recovery.applications import update_during_outage
 from oxide_components.commands.replace import command
-from oxide_components.commands.state.deployment import preview_needs_api
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL_WITH_CHARTS
 from oxide_components.engine.command_line import matches_urn, parse_command
 from oxide_components.errors import OxideError
+from tests.support.states import state_of
 
 SCRIPT = """#!/bin/sh
 echo "pulumi $*" >> calls
@@ -150,7 +151,7 @@ def test_a_preview_that_fails_without_a_charts_error_is_not_skipped(pulumi):
 def test_a_repair_gets_past_a_chart_that_is_not_in_the_state_yet(pulumi, monkeypatch):
     monkeypatch.setattr(recover, "wait_for_api", lambda _: False)
 
-    assert recover.refresh_and_update(pulumi, {}, confirmed=True) == 0
+    assert recover.refresh_and_update(pulumi, state_of(), confirmed=True) == 0
 
     assert ["--skip-preview" in update for update in _updates()] == [True, False]
 
@@ -192,7 +193,7 @@ def test_recover_and_replace_pass_yes_only_if_the_user_did(
     monkeypatch.setattr(recover, "wait_for_api", lambda _: is_reachable)
     monkeypatch.setattr(command, "provider_errors", lambda _: [] if is_reachable else ["refused"])
 
-    recover.refresh_and_update(pulumi, {}, confirmed=confirmed)
+    recover.refresh_and_update(pulumi, state_of(), confirmed=confirmed)
     command._create_servers(pulumi, command.Request(nodes=[], confirmed=confirmed))
 
     assert [words[0] for words in shown].count("up") == 2
@@ -259,4 +260,4 @@ def test_a_failed_lookup_is_repaired_in_two_updates(pulumi):
 def test_only_a_lookup_in_kubernetes_needs_the_api(urn, is_lookup, expected):
     resources = [{**_resource(urn), "external": is_lookup}]
 
-    assert preview_needs_api({"deployment": {"resources": resources}}) == expected
+    assert preview_needs_api(state_of(*resources)) == expected

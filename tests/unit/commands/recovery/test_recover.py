@@ -14,26 +14,26 @@ from pulumi.runtime.rpc import UNKNOWN
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.api import KINDS, PRIMARY_IP, SERVER
 from oxide_components.clients.pulumi_errors import PulumiError
+from oxide_components.cluster.state.edits import taken_over, with_lost
 from oxide_components.cluster.state.lost_resources import View
 from oxide_components.cluster.state.pending_creates import (
     PARTS,
     SAFE_TO_RECREATE,
-    PendingCreate,
     existing_ids,
-    pending_resources,
 )
+from oxide_components.cluster.state.resource import RecordedResource
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.recovery import recover
 from oxide_components.commands.recovery.recover import (
-    taken_over,
     unrecorded_warnings,
     wait_for_api,
-    with_lost,
 )
-from oxide_components.commands.state.accounts import Accounts
+from oxide_components.commands.state.stack import accounts_of
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.errors import OxideError
 from tests.support import ROOT
+from tests.support.states import creation, shown, state_of
 
 
 class _Listing:
@@ -99,15 +99,15 @@ def _client(*servers: tuple[int, str, str]) -> Any:
     )
 
 
-def _pending(name: str, type_token: str = SERVER, **inputs: Any) -> PendingCreate:
-    return PendingCreate(
+def _pending(name: str, type_token: str = SERVER, **inputs: Any) -> RecordedResource:
+    return creation(
         urn=f"urn:pulumi:s::p::{type_token}::{name}",
         type=type_token,
         inputs={"name": name, "labels": {"cluster": "demo"}, **inputs},
     )
 
 
-def _existing_id(pending: PendingCreate, client: Any) -> str | None:
+def _existing_id(pending: RecordedResource, client: Any) -> str | None:
     return existing_ids([pending], client).get(pending.urn)
 
 
@@ -123,11 +123,11 @@ def test_only_creations_are_pending_creates() -> None:
         }
     }
 
-    assert [resource["inputs"] for resource in pending_resources(deployment)] == [{"name": "n"}]
+    assert [resource.urn for resource in State.of_export(deployment).pending_creates] == ["u"]
 
 
 def test_a_stack_without_pending_operations_has_no_pending_creates() -> None:
-    assert pending_resources({"deployment": {"pending_operations": None}}) == []
+    assert state_of(pending_operations=None).pending_creates == []
 
 
 def test_an_object_with_this_name_and_label_is_adopted() -> None:
@@ -149,7 +149,7 @@ def test_an_object_is_adopted_only_if_the_cluster_uid_matches(
 
 
 def test_an_object_without_our_label_in_the_plan_is_never_adopted() -> None:
-    pending = PendingCreate(urn="u", type=SERVER, inputs={"name": "demo-cp-1"})
+    pending = creation(urn="u", type=SERVER, inputs={"name": "demo-cp-1"})
 
     assert _existing_id(pending, _client((7, "demo-cp-1", "demo"))) is None
 
@@ -182,7 +182,7 @@ def test_a_subnet_is_found_by_its_network_and_range(ip_range: str, expected: str
 def test_routes_and_load_balancer_parts_are_found_in_their_parent(
     kind: str, inputs: dict[str, Any], expected: str | None
 ) -> None:
-    pending = PendingCreate(
+    pending = creation(
         urn="u",
         type=f"hcloud:index/{kind}",
         inputs={"destination": "0.0.0.0/0", "loadBalancerId": "9", **inputs},
@@ -197,7 +197,7 @@ def test_a_private_load_balancer_loses_its_public_interface_before_adoption() ->
     balancer = _Balancer(public=True)
     client = _client()
     client.load_balancers = SimpleNamespace(get_by_id=lambda _id: balancer)
-    pending = PendingCreate(
+    pending = creation(
         urn="u",
         type="hcloud:index/loadBalancerNetwork:LoadBalancerNetwork",
         inputs={"loadBalancerId": 9, "subnetId": "5-10.0.0.0/24", "enablePublicInterface": False},
@@ -233,7 +233,7 @@ def test_a_labelled_server_outside_the_state_gets_a_warning() -> None:
     ]
     client = _client((7, "demo-cp-1", "demo"), (8, "demo-cp-2", "demo"), (9, "x", "other"))
 
-    (line,) = unrecorded_warnings(View(resources, client))
+    (line,) = unrecorded_warnings(View(state_of(*resources), client))
 
     assert "demo-cp-2" in line
     assert "hcloud server delete 8" in line
@@ -252,7 +252,7 @@ def test_existing_objects_are_adopted_and_other_creates_stay_pending() -> None:
         },
     }
 
-    state = taken_over(deployment, {"made": "7"})["deployment"]
+    state = taken_over(State.of_export(deployment), {"made": "7"}).export["deployment"]
 
     assert [resource["urn"] for resource in state["resources"]] == ["old", "made"]
     assert [pending["resource"]["urn"] for pending in state["pending_operations"]] == ["not-made"]
@@ -294,9 +294,10 @@ def test_a_new_ip_address_of_a_control_plane_is_recorded_in_the_state() -> None:
         client.primary_ips = SimpleNamespace(get_by_id=lambda _id: old)
 
     def with_addresses() -> dict[str, Any]:
-        accounts = Accounts(_FakePulumi(), deployment)
+        state = State.of_export(deployment)
+        accounts = accounts_of(_FakePulumi(), state)
         with mock.patch.object(hetzner_api, "client", return_value=client):
-            return recover._with_addresses(deployment, accounts, accounts.of_stack)
+            return recover._with_addresses(state, accounts, accounts.of_stack).export
 
     assign_ip(30, "192.0.2.1")
     assert with_addresses() == deployment
@@ -309,8 +310,8 @@ def test_a_new_ip_address_of_a_control_plane_is_recorded_in_the_state() -> None:
     assert api["inputs"]["kubeconfig"]["plaintext"] == "https://198.51.100.9:6443 192.0.2.11"
     assert renamed == ["demo-cp-1-ipv4-30"]
     # A refresh has dropped the old IP, and a run would create a third.
-    planned = PendingCreate(urn="ip", type=PRIMARY_IP, inputs={"labels": labels})
-    assert View(resources[1:], client).lost([planned]) == {"ip": "31"}
+    planned = creation(urn="ip", type=PRIMARY_IP, inputs={"labels": labels})
+    assert View(state_of(*resources[1:]), client).lost([planned]) == {"ip": "31"}
 
 
 class _RestartingApi:
@@ -342,17 +343,17 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 def _with_gate(
     monkeypatch: pytest.MonkeyPatch, api: _RestartingApi, *, killed: bool = True
-) -> dict[str, Any]:
+) -> State:
     def client(kubeconfig: str, _timeout: float) -> _RestartingApi:
         assert kubeconfig == "planted-kubeconfig"
         return api
 
-    monkeypatch.setattr("oxide_components.commands.state.deployment.KubernetesApi", client)
-    kubeconfig = {"plaintext": '"planted-kubeconfig"'}
+    monkeypatch.setattr("oxide_components.cluster.state.clusters.KubernetesApi", client)
+    kubeconfig = shown("planted-kubeconfig")
     inputs = {"cluster_name": "prod", "kubeconfig": kubeconfig}
     gate = {"type": "oxide:index:ApiGate", "inputs": inputs}
-    pending = [{"type": "updating"}] if killed else []
-    return {"deployment": {"resources": [{"type": SERVER}, gate], "pending_operations": pending}}
+    pending = [{"type": "updating", "resource": gate}] if killed else []
+    return state_of({"type": SERVER}, gate, pending_operations=pending)
 
 
 def test_an_api_that_restarts_after_a_killed_run_is_waited_for(
@@ -400,7 +401,7 @@ def test_a_dead_api_is_waited_for_long_only_after_a_killed_run(
 def test_recover_does_not_wait_for_an_api_that_was_never_up(
     clock: list[float], resources: list[dict[str, str]] | None
 ) -> None:
-    wait_for_api({"deployment": {"resources": resources}})
+    wait_for_api(State.of_export({"deployment": {"resources": resources}}))
 
     assert clock == [0.0]
 
@@ -418,7 +419,7 @@ def test_an_adopted_server_replaces_the_entry_that_is_pending_replacement() -> N
         }
     }
 
-    state = taken_over(deployment, {"server": "9"})["deployment"]
+    state = taken_over(State.of_export(deployment), {"server": "9"}).export["deployment"]
 
     assert [(resource["urn"], resource.get("id")) for resource in state["resources"]] == [
         ("network", None),
@@ -434,7 +435,7 @@ def test_a_create_before_delete_server_is_adopted_beside_the_old_one() -> None:
     pending = [{"type": "creating", "resource": new}]
     deployment = {"deployment": {"resources": [{**new, "id": "5"}], "pending_operations": pending}}
 
-    state = taken_over(deployment, {"server": "9"})["deployment"]
+    state = taken_over(State.of_export(deployment), {"server": "9"}).export["deployment"]
     assert [resource["id"] for resource in state["resources"]] == ["5", "9"]
 
 
@@ -503,7 +504,7 @@ def test_a_confirmed_recovery_does_not_skip_the_preview(
 def test_the_state_is_imported_if_only_an_ip_address_has_changed(
     run_recover: Callable[[_FakePulumi, Any], int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(recover, "_with_addresses", lambda *_: {"deployment": {"resources": []}})
+    monkeypatch.setattr(recover, "_with_addresses", lambda *_: state_of())
     stack = _FakePulumi(_server("demo-cp-1", "7"))
 
     assert run_recover(stack, _client((7, "demo-cp-1", "demo"))) == 0
@@ -576,9 +577,9 @@ def test_an_adopted_resource_has_no_dangling_parent_or_dependency() -> None:
     known = {"urn": "pool", "type": "oxide:index:WorkerPool"}
     wanted = {**_server("worker"), "parent": "pool", "dependencies": ["pool", "gone"]}
     orphan = {**_server("other"), "parent": "gone", "dependencies": ["worker"]}
-    deployment = {"deployment": {"resources": [known]}}
+    planned = state_of(wanted, orphan).resources
 
-    updated = with_lost(deployment, [wanted, orphan], {"worker": "1", "other": "2"})
+    updated = with_lost(state_of(known), planned, {"worker": "1", "other": "2"}).export
 
     _, worker, other = updated["deployment"]["resources"]
     assert (worker["parent"], worker["dependencies"]) == ("pool", ["pool"])
@@ -587,7 +588,7 @@ def test_an_adopted_resource_has_no_dangling_parent_or_dependency() -> None:
 
 def _provider(kind: str, name: str, token: str, **inputs: str) -> dict[str, Any]:
     key = "token" if kind == "hcloud" else "hcloud_token"
-    secret = {key: {"sign": "x", "plaintext": json.dumps(token)}} if token else {}
+    secret = {key: shown(token)} if token else {}
     type_token = f"pulumi:providers:{kind}"
     return {"urn": f"{type_token}::{name}", "type": type_token, "inputs": {**secret, **inputs}}
 

@@ -17,6 +17,7 @@ from oxide_components.common.process.private_files import (
     remove_abandoned,
     scratch_directory,
 )
+from tests.support.states import state_of
 
 
 @pytest.fixture
@@ -124,7 +125,7 @@ def test_recover_deletes_the_temp_files_of_this_stacks_killed_runs(
         pass
     inputs = {"etcd_snapshot_directory": "kept", "talosconfig": "ca: b3duIENB"}
 
-    remove_leftovers({"deployment": {"resources": [{"inputs": inputs}]}})
+    remove_leftovers(state_of({"inputs": inputs}))
 
     assert {path.name for path in temp_directory.iterdir()} == {"oxide-efgh5678", "kubeconfig"}
     assert [path.name for path in kept.iterdir()] == ["prod.db"]
@@ -141,6 +142,6 @@ def test_recover_keeps_another_clusters_kubeconfig_and_a_directory_with_other_fi
     (directory / "talosconfig").write_text("ca: b3duIENB")
     (directory / "notes.txt").touch()
 
-    remove_leftovers({"deployment": {"resources": [{"inputs": {"talosconfig": "ca: b3duIENB"}}]}})
+    remove_leftovers(state_of({"inputs": {"talosconfig": "ca: b3duIENB"}}))
 
     assert set(temp_directory.iterdir()) == {kubeconfig, directory}
