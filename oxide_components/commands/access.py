@@ -12,6 +12,7 @@ from typing import Any
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.cluster.machine_config.secret_drift import as_secrets_file, secrets_patch
+from oxide_components.cluster.rotation.recorded_keyring import current_outputs, keyring_of
 from oxide_components.cluster.state.clusters import uid_of
 from oxide_components.cluster.state.state import State
 from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
@@ -22,7 +23,6 @@ from oxide_components.own_command import spelled
 
 from .advice import for_stack
 from .state.recorded_cluster import recorded_cluster
-from .state.rotated import current_outputs, keyring_of
 from .state.stack import PulumiCli, warn_of_unfinished_clusters, with_keyrings
 
 _FILES = {"kubeconfig": "KUBECONFIG", "talosconfig": "TALOSCONFIG"}

@@ -10,6 +10,7 @@ from typing import Final
 from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.cluster.machine_config.config_masks import Masks, plain_diff
 from oxide_components.cluster.machine_config.volume_changes import for_running_node
+from oxide_components.cluster.state.recorded_secrets import secret_patches
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
@@ -21,7 +22,6 @@ from oxide_components.redaction import SECRET_TEXT
 from .output.streams import unfiltered_stdout
 from .plan.preview import next_run
 from .state.recorded_cluster import recorded_clusters
-from .state.recorded_secrets import secret_patches
 from .state.stack import PulumiCli, initial_state
 from .state.stack_secrets import stack_secrets
 from .survey.cluster import THOROUGH_TIMEOUT, Survey

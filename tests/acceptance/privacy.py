@@ -5,11 +5,11 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from oxide_components.cluster.state.recorded_secrets import recorded_plain_values, recorded_secrets
 from oxide_components.cluster.state.secret_strings import credentials_in, random_words
 from oxide_components.cluster.state.state import State
 from oxide_components.commands.output.secret_mask import SecretMask
 from oxide_components.commands.output.streams import printable
-from oxide_components.commands.state.recorded_secrets import recorded_plain_values, recorded_secrets
 from oxide_components.redaction import SECRET_TEXT, without_credentials
 
 _ADDRESS = re.compile(

@@ -12,13 +12,13 @@ from oxide_components.clients.hetzner.client import suggested_fix
 from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.cluster.hetzner.manual_changes import added_rules
 from oxide_components.cluster.hetzner.stock import TRIAL
+from oxide_components.cluster.state.accounts import token_fix, token_source
 from oxide_components.cluster.state.records import (
     AutoscaledPoolRecord,
     FirewallRecord,
     RosterRecord,
     ServerRecord,
 )
-from oxide_components.commands.state.accounts import token_fix, token_source
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.hetzner import image_ids
 from oxide_components.commands.survey.nodes import NodeReport

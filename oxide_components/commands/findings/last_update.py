@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from oxide_components.cluster.nodes.view import Power
-from oxide_components.commands.state.last_update import LastUpdate
+from oxide_components.cluster.state.last_update import LastUpdate
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.commands.terminal import spans

@@ -7,15 +7,15 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.cluster.hetzner.ownership import stack_label_for, stack_label_in
 from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
-from oxide_components.cluster.state.lost_resources import View
-from oxide_components.cluster.state.resource_types import ResourceType
-from oxide_components.cluster.state.state import State
-from oxide_components.commands.state.accounts import (
+from oxide_components.cluster.state.accounts import (
     Accounts,
     recorded_account,
     token_fix,
     token_source,
 )
+from oxide_components.cluster.state.lost_resources import View
+from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.state.stack import PulumiCli, initial_state, stack_account
 from oxide_components.errors import OxideError
 

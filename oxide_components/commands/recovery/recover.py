@@ -25,6 +25,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.cluster.hetzner.stock import ServerTypesProps, delete_trial_servers
 from oxide_components.cluster.state import edits
+from oxide_components.cluster.state.accounts import Accounts, token_fix, token_source
 from oxide_components.cluster.state.clusters import apis_of
 from oxide_components.cluster.state.lost_resources import View
 from oxide_components.cluster.state.pending_creates import SAFE_TO_RECREATE, existing_ids
@@ -33,7 +34,6 @@ from oxide_components.cluster.state.records import HetznerRecord, PrimaryIpRecor
 from oxide_components.cluster.state.resource import RecordedResource
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.cluster.state.state import State
-from oxide_components.commands.state.accounts import Accounts, token_fix, token_source
 from oxide_components.commands.state.stack import PulumiCli, accounts_of, exported, import_state
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.common.process.orphans import end_orphans

@@ -17,6 +17,7 @@ from oxide_components.cluster.nodes.node_props import NodeConfigProps, NodeProps
 from oxide_components.cluster.nodes.replacement import Target
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.cluster.run_data.handovers import Handovers
+from oxide_components.cluster.state.accounts import Accounts
 from oxide_components.cluster.state.clusters import form_of, require_cluster, uid_of
 from oxide_components.cluster.state.records import (
     BootstrapRecord,
@@ -27,7 +28,6 @@ from oxide_components.cluster.state.records import (
     ServerRecord,
 )
 from oxide_components.cluster.state.state import State
-from oxide_components.commands.state.accounts import Accounts
 from oxide_components.commands.state.stack import PulumiCli, accounts_of, exported
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE

@@ -5,12 +5,14 @@ from typing import Any, Final
 
 from oxide_components.cluster.addons.addon_guard import CLOUD_CONTROLLER
 from oxide_components.cluster.nodes.recorded_nodes import recorded_nodes
+from oxide_components.cluster.rotation.recorded_keyring import current_outputs, keyring_of
 from oxide_components.cluster.state.clusters import (
     form_of,
     outputs_of,
     require_cluster,
     unexported_outputs,
 )
+from oxide_components.cluster.state.last_update import LastUpdate
 from oxide_components.cluster.state.records import (
     ApiGateRecord,
     FirewallRecord,
@@ -29,8 +31,6 @@ from oxide_components.settings.argument_messages import with_arguments
 from oxide_components.settings.schema.charts import CloudController
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
-from .last_update import LastUpdate
-from .rotated import current_outputs, keyring_of
 from .stack import PulumiCli, accounts_of, initial_state
 
 _NEEDED: Final = ("nodes", "kubeconfig", "talosconfig")

@@ -15,13 +15,12 @@ from typing import Any
 
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.pulumi_errors import PASSPHRASE, NoPassphraseError, error_of
+from oxide_components.cluster.state.accounts import Accounts
 from oxide_components.cluster.state.clusters import outputs_of, require_cluster, unfinished_clusters
 from oxide_components.cluster.state.records import AuthoritiesRecord, IdentityRecord
 from oxide_components.cluster.state.state import State
 from oxide_components.commands.output.relay import run_relayed
 from oxide_components.errors import OxideError
-
-from .accounts import Accounts
 
 
 class PulumiCli:

@@ -10,6 +10,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from oxide_components.clients.pulumi_errors import PASSPHRASE, PulumiError
+from oxide_components.cluster.state.recorded_secrets import recorded_plain_values, recorded_secrets
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.cluster.state.secret_strings import parts_of, random_words
 from oxide_components.commands.output.streams import allow, hide
@@ -18,7 +19,6 @@ from oxide_components.components.machine_config.dry_run import strings_in
 from oxide_components.settings.cilium_values import cilium_values
 from oxide_components.settings.schema.charts import CiliumModes
 
-from .recorded_secrets import recorded_plain_values, recorded_secrets
 from .stack import PulumiCli, initial_state, stack_config
 
 _NODE_NAMES: Final = ("node_name", "public_address", "private_address")

@@ -1,16 +1,17 @@
 """The traces that an unfinished update leaves in the state."""
 
 from oxide_components.clients.pulumi_errors import is_cancellation
-from oxide_components.cluster.state.records import (
+
+from .records import (
     IdentityRecord,
     KubernetesVersionRecord,
     NodeConfigRecord,
     NodeRecord,
     OxideRecord,
 )
-from oxide_components.cluster.state.resource import RecordedResource
-from oxide_components.cluster.state.resource_types import TYPE_PREFIX
-from oxide_components.cluster.state.state import State
+from .resource import RecordedResource
+from .resource_types import TYPE_PREFIX
+from .state import State
 
 
 class LastUpdate:

@@ -8,13 +8,10 @@ does not update the outputs.
 from collections.abc import Mapping
 from typing import Any
 
-from oxide_components.cluster.rotation.keyring import (
-    Keyring,
-    rotated_kubeconfig,
-    rotated_talosconfig,
-)
 from oxide_components.cluster.state.records import AuthoritiesRecord, IdentityRecord
 from oxide_components.cluster.state.state import State
+
+from .keyring import Keyring, rotated_kubeconfig, rotated_talosconfig
 
 
 def keyring_of(state: State, outputs: Mapping[str, Any]) -> Keyring | None:

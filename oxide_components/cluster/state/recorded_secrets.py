@@ -5,13 +5,14 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from oxide_components.cluster.state.records import ConfigCheckRecord, IdentityRecord
-from oxide_components.cluster.state.resource import RecordedResource, is_secret, secret_value
-from oxide_components.cluster.state.resource_types import TYPE_PREFIX
-from oxide_components.cluster.state.secret_strings import credentials_in
-from oxide_components.cluster.state.state import State
 from oxide_components.common.formats import go_yaml
 from oxide_components.engine.compression import unpack
+
+from .records import ConfigCheckRecord, IdentityRecord
+from .resource import RecordedResource, is_secret, secret_value
+from .resource_types import TYPE_PREFIX
+from .secret_strings import credentials_in
+from .state import State
 
 _GENERATED: Final = re.compile(
     r"kubeconfig|talosconfig|machine_?configuration|userData"

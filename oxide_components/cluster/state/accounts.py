@@ -8,13 +8,14 @@ from hcloud import Client
 
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
-from oxide_components.cluster.state.edits import with_secret
-from oxide_components.cluster.state.lost_resources import View
-from oxide_components.cluster.state.records import HcloudProviderRecord, OxideProviderRecord
-from oxide_components.cluster.state.resource import RecordedResource
-from oxide_components.cluster.state.resource_types import TYPE_PREFIX
-from oxide_components.cluster.state.state import State
 from oxide_components.common.formats.urns import is_in_oxide
+
+from .edits import with_secret
+from .lost_resources import View
+from .records import HcloudProviderRecord, OxideProviderRecord
+from .resource import RecordedResource
+from .resource_types import TYPE_PREFIX
+from .state import State
 
 
 class Accounts:
