@@ -48,7 +48,7 @@ from oxide_components.cluster.nodes.user_conditions import (
     warn_of_conditions,
 )
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.rescheduling import (
+from oxide_components.cluster.scheduling.forecast import (
     Change,
     LeftBehindError,
     maybe_local_warning,

@@ -21,7 +21,7 @@ from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.preview.announcement import Effect, PlannedChange
 from oxide_components.cluster.nodes.servers import Servers
-from oxide_components.cluster.scheduling import rescheduling
+from oxide_components.cluster.scheduling import forecast as rescheduling
 from oxide_components.commands.recovery import recover
 from oxide_components.components import rolling_update
 from oxide_components.components.servers import server

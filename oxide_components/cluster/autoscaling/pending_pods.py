@@ -8,7 +8,7 @@ from oxide_components.clients.kubernetes.objects import qualified_name
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.clients.kubernetes.unschedulable import pending_pods
 from oxide_components.cluster.nodes.polling import wait_for
-from oxide_components.cluster.scheduling.rescheduling import Answer, Change, placement
+from oxide_components.cluster.scheduling.forecast import Answer, Change, placement
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 

@@ -6,7 +6,7 @@ A `nodeID` key is derived from the server's UUID, and it is unknown whether Hetz
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
-from oxide_components.cluster.scheduling.rescheduling import Change, LeftBehindError, placement
+from oxide_components.cluster.scheduling.forecast import Change, LeftBehindError, placement
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.errors import listed
 

@@ -14,7 +14,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.rescheduling import Change
+from oxide_components.cluster.scheduling.forecast import Change
 from oxide_components.common.process.progress import (
     comes_true,
     is_interrupted,

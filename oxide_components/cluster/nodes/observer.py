@@ -13,7 +13,7 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.scheduling.forecast import Change, placement
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.naming import POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode, WantedNode

@@ -20,7 +20,7 @@ from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.run_data import deletion_blocks
 from oxide_components.cluster.run_data.activity import Activity
-from oxide_components.cluster.scheduling.rescheduling import Change, refuse_left_behind
+from oxide_components.cluster.scheduling.forecast import Change, refuse_left_behind
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.server_losses import losses_of
-from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.scheduling.forecast import Change, placement
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import (

@@ -24,8 +24,8 @@ from oxide_components.clients.kubernetes.unschedulable import (
     is_unschedulable,
     unschedulable_pods,
 )
-from oxide_components.cluster.scheduling import rescheduling
-from oxide_components.cluster.scheduling.rescheduling import Change, Placement, placement
+from oxide_components.cluster.scheduling import forecast as rescheduling
+from oxide_components.cluster.scheduling.forecast import Change, Placement, placement
 from oxide_components.common.process.progress import wait_until
 from oxide_components.errors import OxideError
 

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.capacity import Move, shortage_reason
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.cluster.machine_config.config_diff import taint_objects
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.rescheduling import Change, LeftBehindError, placement
+from oxide_components.cluster.scheduling.forecast import Change, LeftBehindError, placement
 from oxide_components.common.facts.naming import ROLE_WORKER
 
 from .inputs import NodeInputs

@@ -8,7 +8,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.roster_props import RosterProps
-from oxide_components.cluster.scheduling.rescheduling import Change, Placement, placement
+from oxide_components.cluster.scheduling.forecast import Change, Placement, placement
 from oxide_components.commands.output.streams import publishable
 from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.errors import listed

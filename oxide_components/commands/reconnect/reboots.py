@@ -18,7 +18,7 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.bootstrap.restore_label import label_command, write_label
 from oxide_components.cluster.nodes.inputs import ChangeInputs
-from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.scheduling.forecast import Change, placement
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.cluster.hetzner.stock import NoTrialServerError
 from oxide_components.cluster.nodes.replacement import Loss, Replacement, Target
-from oxide_components.cluster.scheduling.rescheduling import maybe_local_warning
+from oxide_components.cluster.scheduling.forecast import maybe_local_warning
 from oxide_components.cluster.state.clusters import preview_needs_api
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout

@@ -39,7 +39,7 @@ from oxide_components.cluster.nodes.steps import config_changes, is_spared, need
 from oxide_components.cluster.nodes.view import NodeView
 from oxide_components.cluster.run_data.deletion_blocks import require_removed
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.rescheduling import Change, LeftBehindError
+from oxide_components.cluster.scheduling.forecast import Change, LeftBehindError
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.command_line import engine_command

@@ -10,7 +10,7 @@ from oxide_components.cluster.nodes.preview.removals import preview_removals
 from oxide_components.cluster.nodes.removal import ProtectedError, remove_nodes
 from oxide_components.cluster.nodes.user_conditions import OF_REMOVED_POOL, UnmetConditionError
 from oxide_components.cluster.run_data import deletion_blocks
-from oxide_components.cluster.scheduling.rescheduling import LeftBehindError
+from oxide_components.cluster.scheduling.forecast import LeftBehindError
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_info, log_warning

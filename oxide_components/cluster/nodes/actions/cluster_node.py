@@ -12,7 +12,7 @@ from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.nodes.room_watch import NoRoomError, RoomWatch
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
-from oxide_components.cluster.scheduling.rescheduling import Change, Placement
+from oxide_components.cluster.scheduling.forecast import Change, Placement
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
 from oxide_components.errors import OxideError, listed

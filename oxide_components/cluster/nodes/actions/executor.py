@@ -20,7 +20,7 @@ from oxide_components.cluster.nodes.observer import Turn
 from oxide_components.cluster.nodes.staying import staying_nodes
 from oxide_components.cluster.nodes.steps import restarts, steps
 from oxide_components.cluster.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
-from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.scheduling.forecast import Change, placement
 from oxide_components.errors import OxideError
 
 from . import (

@@ -14,7 +14,7 @@ from oxide_components.cluster.nodes import config_change, config_keys, taints
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.steps import config_changes, new_evicting_taints
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
-from oxide_components.cluster.scheduling.rescheduling import placement
+from oxide_components.cluster.scheduling.forecast import placement
 
 from .managed_node import ManagedNode
 

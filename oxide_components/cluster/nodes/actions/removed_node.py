@@ -18,7 +18,7 @@ from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.user_conditions import wait_for_conditions
-from oxide_components.cluster.scheduling.rescheduling import Change, wait_for_removal
+from oxide_components.cluster.scheduling.forecast import Change, wait_for_removal
 from oxide_components.common.facts.naming import node_name
 from oxide_components.common.process.progress import (
     comes_true,

@@ -14,7 +14,7 @@ from oxide_components.cluster.nodes.connection import fresh_kubeconfig
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.user_conditions import warn_of_conditions
-from oxide_components.cluster.scheduling.rescheduling import (
+from oxide_components.cluster.scheduling.forecast import (
     Change,
     LeftBehindError,
     Placement,

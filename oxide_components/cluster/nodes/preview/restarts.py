@@ -13,12 +13,7 @@ from oxide_components.cluster.nodes.user_conditions import warn_of_conditions
 from oxide_components.cluster.nodes.view import NodeView
 from oxide_components.cluster.run_data.caches import Outages, Reported
 from oxide_components.cluster.run_data.handovers import Handovers, PreviewedHealth
-from oxide_components.cluster.scheduling.rescheduling import (
-    Answer,
-    Change,
-    LeftBehindError,
-    placement,
-)
+from oxide_components.cluster.scheduling.forecast import Answer, Change, LeftBehindError, placement
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError

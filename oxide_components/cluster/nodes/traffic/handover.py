@@ -19,7 +19,7 @@ from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.kubernetes.services import list_services
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.run_data.cluster_data import ClusterData
-from oxide_components.cluster.scheduling.rescheduling import Placement
+from oxide_components.cluster.scheduling.forecast import Placement
 from oxide_components.common.process.progress import WaitTimeoutError, log_warning, wait_until
 
 from .pods import ServicePods

@@ -11,7 +11,7 @@ from oxide_components.clients.kubernetes.objects import claims_of, qualified_nam
 from oxide_components.clients.kubernetes.pod_status import PodStatus
 from oxide_components.clients.kubernetes.scheduling import Pod
 from oxide_components.clients.kubernetes.services import Service, is_coming, is_serving, node_of
-from oxide_components.cluster.scheduling.rescheduling import Placement
+from oxide_components.cluster.scheduling.forecast import Placement
 from oxide_components.errors import listed
 
 _RETRY_TIME: Final = 60.0

@@ -11,7 +11,7 @@ from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
-from oxide_components.cluster.scheduling.rescheduling import Placement, placement
+from oxide_components.cluster.scheduling.forecast import Placement, placement
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from tests.support.fakes.kubernetes.served_cluster import CHECK_SECONDS, ServedCluster, readiness

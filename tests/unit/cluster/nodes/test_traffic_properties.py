@@ -13,7 +13,7 @@ import pytest
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.scheduling.rescheduling import placement
+from oxide_components.cluster.scheduling.forecast import placement
 from tests.support.fakes.kubernetes.served_cluster import ServedCluster, readiness
 from tests.support.fakes.kubernetes.workload import BROKEN, CRASHING, READY, STARTING, Workload
 from tests.support.soak import SEED, SOAK

@@ -15,7 +15,7 @@ from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.room_watch import NoRoomError
 from oxide_components.cluster.nodes.smaller_type import refuse_smaller_type
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.rescheduling import (
+from oxide_components.cluster.scheduling.forecast import (
     PLACE_TIMEOUT,
     Change,
     LeftBehindError,

@@ -9,7 +9,7 @@ import pytest
 from oxide_components.clients.kubernetes.scheduling import HOST, Place
 from oxide_components.cluster.nodes.steps import is_spared
 from oxide_components.cluster.nodes.view import Goal, NodeView, Power
-from oxide_components.cluster.scheduling.rescheduling import Change, placement
+from oxide_components.cluster.scheduling.forecast import Change, placement
 from oxide_components.common.facts.nodes import WantedNode
 from tests.support.fakes.kubernetes.scheduling import (
     OLD,

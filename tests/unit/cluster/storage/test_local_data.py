@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster.scheduling.rescheduling import Change, Placement, placement
+from oxide_components.cluster.scheduling.forecast import Change, Placement, placement
 from tests.support.fakes.kubernetes.scheduling import (
     OLD,
     Api,

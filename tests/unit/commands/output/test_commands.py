@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from oxide_components.cluster.nodes.replacement import Loss
-from oxide_components.cluster.scheduling.rescheduling import Placement
+from oxide_components.cluster.scheduling.forecast import Placement
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.replace import command as replace_command

@@ -12,8 +12,8 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.preview import removals
-from oxide_components.cluster.scheduling import rescheduling
-from oxide_components.cluster.scheduling.rescheduling import LeftBehindError
+from oxide_components.cluster.scheduling import forecast as rescheduling
+from oxide_components.cluster.scheduling.forecast import LeftBehindError
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import roster
 from oxide_components.provider.nodes.roster import RosterLifeCycle

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.cluster.nodes.actions import cluster_node
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.scheduling.rescheduling import Answer, Placement, Verdict
+from oxide_components.cluster.scheduling.forecast import Answer, Placement, Verdict
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.errors import OxideError
 from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects

@@ -7,8 +7,8 @@ import pytest
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.cluster.autoscaling.expected_node import ExpectedNode
 from oxide_components.cluster.autoscaling.pending_pods import unschedulable_reason
-from oxide_components.cluster.scheduling import rescheduling
-from oxide_components.cluster.scheduling.rescheduling import (
+from oxide_components.cluster.scheduling import forecast as rescheduling
+from oxide_components.cluster.scheduling.forecast import (
     Answer,
     Change,
     LeftBehindError,
