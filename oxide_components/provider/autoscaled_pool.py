@@ -48,14 +48,14 @@ from oxide_components.cluster.nodes.user_conditions import (
     warn_of_conditions,
 )
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import (
-    Change,
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.forecast import Change, Forecast
+from oxide_components.cluster.scheduling.refusals import (
     LeftBehindError,
-    maybe_local_warning,
-    placement,
     refuse_left_behind,
     wait_for_removal,
 )
+from oxide_components.cluster.scheduling.room_watch import warn_of_stranded_replicas
 from oxide_components.cluster.state.stack_objects import destroys_cluster
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_WORKER
 from oxide_components.common.process.progress import (
@@ -136,7 +136,7 @@ class AutoscaledNode(ClusterNode):
             _wait_for_replacement(api, pool, owners, waited)
 
     def _refuse_erasure(self) -> None:
-        if reason := placement(self.api, [self.name]).erased_reason():
+        if reason := advice.erasure_reason(Forecast(self.api).removal([self.name])):
             raise LeftBehindError(reason)
 
     def is_in_service(self) -> bool:
@@ -296,7 +296,9 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         _refuse_protected(servers)
         with _one_removal:
             change = Change(ended_groups=[props.id])
-            refuse_left_behind(api, [node.name for node in nodes()], change, props.urn)
+            removal = refuse_left_behind(
+                Forecast(api, change), [node.name for node in nodes()], props.urn
+            )
             if props.wait_for:
                 for node in nodes()[:1]:
                     node.wait_before_removal()
@@ -317,11 +319,12 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
                 last = nodes()
                 for node in last:
                     node.cordon()
-                change = replace(change, leaving=[node.name for node in last])
+                forecast = Forecast(api, replace(change, leaving=[node.name for node in last]))
                 for node in last:
                     node.wait_before_removal()
-                    _drain_for_removal(node, change)
+                    _drain_for_removal(node, forecast)
                     node.remove()
+        warn_of_stranded_replicas(api, removal, props.urn)
 
 
 def _refuse_omitted(props: AutoscaledPoolProps, servers: Sequence[BoundServer]) -> None:
@@ -333,15 +336,15 @@ def _refuse_omitted(props: AutoscaledPoolProps, servers: Sequence[BoundServer]) 
         raise OxideError(omission_error(props.pool))
 
 
-def _drain_for_removal(node: AutoscaledNode, change: Change) -> None:
+def _drain_for_removal(node: AutoscaledNode, forecast: Forecast) -> None:
     # Pulumi deletes a resource with the properties in the state.
     hint = (
         ". A removed pool keeps its old timeout, so for slow pods, run `kubectl drain "
         f"{node.name} --ignore-daemonsets --delete-emptydir-data`, then `pulumi up`"
     )
-    pod_placement = wait_for_removal(node.api, [node.name], change, node.urn)
+    removal = wait_for_removal(forecast, [node.name], node.urn)
     try:
-        node.drain_for_good(pod_placement, change)
+        node.drain_for_good(forecast, removal)
     except OxideError as error:
         is_timeout = isinstance(error, DrainTimeoutError)
         raise OxideError(f"{node.name}: {error}{hint if is_timeout else ''}") from None
@@ -390,16 +393,16 @@ def _preview_effects(
     try:
         api = KubernetesApi(kubeconfig, QUICK_API_TIMEOUT)
         names = [AutoscaledNode(api, props, server).name for server in outdated]
-        pod_placement = placement(api, names)
+        removal = Forecast(api).removal(names)
         unschedulable = unschedulable_reason(api, names, props.pool, props.expected)
         warn_of_conditions(api, props)
     except OxideError:
         # An unreachable cluster must not fail the preview. The update checks again.
         return
-    if erased := pod_placement.erased_reason():
+    if erased := advice.erasure_reason(removal):
         raise LeftBehindError(erased)
-    if pod_placement.maybe_local:
-        log_warning(props.urn, maybe_local_warning(pod_placement.maybe_local))
+    if claims := removal.local_data.doubtful_claims:
+        log_warning(props.urn, advice.doubtful_claims_warning(claims))
     if unschedulable:
         log_warning(props.urn, unschedulable)
 

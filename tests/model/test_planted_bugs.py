@@ -21,7 +21,7 @@ from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.preview.announcement import Effect, PlannedChange
 from oxide_components.cluster.nodes.servers import Servers
-from oxide_components.cluster.scheduling import forecast as rescheduling
+from oxide_components.cluster.storage.local_data import LocalDisk
 from oxide_components.commands.recovery import recover
 from oxide_components.components import rolling_update
 from oxide_components.components.servers import server
@@ -223,7 +223,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "not in the preview",
     ),
     "local volumes are not checked": (
-        lambda patch: patch.setattr(rescheduling.LocalDisk, "claims", lambda *_: ()),
+        lambda patch: patch.setattr(LocalDisk, "holds", lambda *_: False),
         (_step("add a local volume", 4), *_FEWER_WORKERS),
         "a local volume was erased",
     ),

@@ -1,4 +1,4 @@
-"""Drain a node through the eviction API, which respects PodDisruptionBudgets."""
+"""Drains a node through the eviction API, which respects PDBs, and lists the pods concerned."""
 
 import time
 from collections.abc import Callable, Mapping, Sequence
@@ -16,12 +16,9 @@ from oxide_components.common.process.progress import (
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi
-from .objects import qualified_name
-from .scheduling import CORDON, Pod, tolerations_of
-from .unschedulable import controller_of, described, unschedulable_pods
+from .pods import Pod
+from .scheduling import CORDON, tolerations_of
 
-_MIRROR = "kubernetes.io/config.mirror"
-_FINISHED = frozenset({"Succeeded", "Failed"})
 _ENDING = "is terminating"
 _FIX = (
     "If a PodDisruptionBudget blocks a pod, add a replica or relax the PDB. "
@@ -52,20 +49,9 @@ class DrainTimeoutError(WaitTimeoutError):
     """
 
 
-def is_evictable(pod: Mapping[str, Any]) -> bool:
-    """Return whether a drain evicts the pod. DaemonSet, static and finished pods are skipped."""
-    metadata = pod.get("metadata", {})
-    owners = metadata.get("ownerReferences") or []
-    return not (
-        _MIRROR in (metadata.get("annotations") or {})
-        or any(owner.get("kind") == "DaemonSet" for owner in owners)
-        or is_finished(pod)
-    )
-
-
 def is_finished(pod: Mapping[str, Any]) -> bool:
     """Return whether the pod has succeeded or failed, so that it will not run again."""
-    return pod.get("status", {}).get("phase") in _FINISHED
+    return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
 
 
 def has_controller(pod: Mapping[str, Any]) -> bool:
@@ -100,7 +86,7 @@ def drain(
     had_late_pods: set[str] = set()
     due: dict[str, float] = {}
     volumes: set[str] = set()
-    pods: list[dict[str, Any]] = []
+    pods: list[Pod] = []
 
     def remaining() -> str | None:
         nonlocal moving, volumes, pods
@@ -109,16 +95,14 @@ def drain(
         pods = _remaining(api, node, pods, due)
         if moving is None:
             volumes = api.volumes_of([*evicted, *pods])
-            moving = set(map(uid_of, pods))
+            moving = {pod.uid for pod in pods}
         # A pod that appears during the drain may have been scheduled just before the cordon, so
         # evict it too. Do this only once per owner, and not for pods that tolerate the cordon: such
         # pods, and pods that set nodeName, would return after every eviction.
-        late = [
-            pod for pod in pods if uid_of(pod) not in moving and not tolerations_of(pod, CORDON)
-        ]
-        moving.update(uid_of(pod) for pod in late if _owner(pod) not in had_late_pods)
+        late = [pod for pod in pods if pod.uid not in moving and not tolerations_of(pod, CORDON)]
+        moving.update(pod.uid for pod in late if _owner(pod) not in had_late_pods)
         had_late_pods.update(map(_owner, late))
-        return _evicted(api, [pod for pod in pods if uid_of(pod) in moving])
+        return _evicted(api, [pod for pod in pods if pod.uid in moving])
 
     def are_free() -> bool:
         with suppress(ApiUnavailableError):
@@ -131,7 +115,7 @@ def drain(
         wait_until("the drain", urn, timeout, remaining, interval=1, silence=(ApiUnavailableError,))
     except WaitTimeoutError as error:
         now = time.monotonic()
-        stuck = [pod for pod in pods if due.get(uid_of(pod), inf) - KUBELET_TIMEOUT < now]
+        stuck = [pod for pod in pods if due.get(pod.uid, inf) - KUBELET_TIMEOUT < now]
         fix = _stuck_fix(stuck[0]) if stuck else _room_fix(api, pods) or _FIX
         raise DrainTimeoutError(f"{error}. {fix}") from None
     if volumes:
@@ -140,10 +124,9 @@ def drain(
 
 def _room_fix(api: KubernetesApi, pods: Sequence[Pod]) -> str | None:
     """A PDB holds a pod while another replica has no node. One more replica would not help."""
-    held = [pod for pod in pods if not pod["metadata"].get("deletionTimestamp")]
-    controllers = set(filter(None, map(controller_of, held)))
+    controllers = {pod.controller_uid for pod in pods if not pod.is_terminating} - {""}
     try:
-        waiting = [pod for pod in unschedulable_pods(api) if controller_of(pod) in controllers]
+        waiting = [pod for pod in unschedulable_pods(api) if pod.controller_uid in controllers]
     except ApiUnavailableError:
         return None
     if not waiting:
@@ -155,25 +138,21 @@ def _room_fix(api: KubernetesApi, pods: Sequence[Pod]) -> str | None:
     )
 
 
-def _stuck_fix(pod: Mapping[str, Any]) -> str:
-    metadata = pod["metadata"]
-    kubectl = f"kubectl -n {metadata['namespace']}"
-    problem = f"Pod {qualified_name(pod)} is past its grace period"
-    if finalizers := metadata.get("finalizers"):
+def _stuck_fix(pod: Pod) -> str:
+    kubectl = f"kubectl -n {pod.namespace}"
+    problem = f"Pod {pod.qualified_name} is past its grace period"
+    if pod.finalizers:
         patch = """'{"metadata":{"finalizers":null}}'"""
         return (
-            f"{problem}, and waits for the finalizer {listed(finalizers)}. If that controller "
-            f"cannot finish, run `{kubectl} patch pod {metadata['name']} --type=merge -p {patch}`"
+            f"{problem}, and waits for the finalizer {listed(pod.finalizers)}. If that controller "
+            f"cannot finish, run `{kubectl} patch pod {pod.name} --type=merge -p {patch}`"
         )
-    return (
-        f"{problem}. If it no longer writes data, run "
-        f"`{kubectl} delete pod {metadata['name']} --force`"
-    )
+    return f"{problem}. If it no longer writes data, run `{kubectl} delete pod {pod.name} --force`"
 
 
 def _remaining(
-    api: KubernetesApi, node: str, pods: Sequence[dict[str, Any]], due: dict[str, float]
-) -> list[dict[str, Any]]:
+    api: KubernetesApi, node: str, pods: Sequence[Pod], due: dict[str, float]
+) -> list[Pod]:
     """
     Return the pods that the drain still has to wait for.
 
@@ -184,30 +163,39 @@ def _remaining(
     """
     now = time.monotonic()
     for pod in pods:
-        metadata = pod["metadata"]
-        if metadata.get("deletionTimestamp"):
-            grace = float(metadata.get("deletionGracePeriodSeconds") or 0)
-            due.setdefault(uid_of(pod), now + grace + KUBELET_TIMEOUT)
-    overdue = {uid_of(pod) for pod in pods if due.get(uid_of(pod), now) < now}
+        if pod.is_terminating:
+            due.setdefault(pod.uid, now + pod.grace_period + KUBELET_TIMEOUT)
+    overdue = {pod.uid for pod in pods if due.get(pod.uid, now) < now}
     here = api.node(node) if overdue else None
     if not overdue or (here and here.is_ready):
         return list(pods)
-    return [pod for pod in pods if uid_of(pod) not in overdue]
+    return [pod for pod in pods if pod.uid not in overdue]
 
 
-def pods_on(api: KubernetesApi, node: str) -> list[dict[str, Any]]:
-    """Return all pods that are scheduled on a node."""
-    return api.items(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}")
+def _evicted(api: KubernetesApi, pods: Sequence[Pod]) -> str | None:
+    """
+    Try once to evict each pod.
+
+    Return a message that lists each pod and why it is still there, or None if there are no pods.
+    """
+    holding = {pod.qualified_name: evict_pod(api, pod) or _ENDING for pod in pods}
+    # List blocked pods first: they matter more than pods that are already terminating.
+    ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
+    return listed([f"pod {name} ({reason})" for name, reason in ordered]) or None
 
 
-def running_pods_in(api: KubernetesApi, namespace: str) -> list[dict[str, Any]]:
-    """Return the pods of a namespace that have a node, and are neither finished nor terminating."""
-    return [
-        pod
-        for pod in api.items(f"/api/v1/namespaces/{namespace}/pods")
-        if pod["spec"].get("nodeName")
-        and not (is_finished(pod) or pod["metadata"].get("deletionTimestamp"))
-    ]
+def evict_pod(api: KubernetesApi, pod: Pod) -> str | None:
+    """Return why the eviction was refused, or None if the pod is terminating or gone."""
+    if pod.is_terminating:
+        return None
+    stop_if_interrupted(f"evicting pod {pod.qualified_name}")
+    refusal = api.evict(pod.namespace, pod.name)
+    return refusal and refusal.rstrip(".")
+
+
+def _owner(pod: Pod) -> str:
+    """Return the UID of the pod's owner, or the pod's name if it has no owner."""
+    return pod.owners[0].uid if pod.owners else pod.qualified_name
 
 
 def pods_to_move(
@@ -216,42 +204,39 @@ def pods_to_move(
     *,
     comes_back: bool = False,
     stays: Callable[[Pod], bool] = lambda _pod: False,
-) -> list[dict[str, Any]]:
+) -> list[Pod]:
     """Return the pods that `drain` evicts if it gets the same arguments."""
     return [
         pod
         for pod in pods_on(api, node)
-        if is_evictable(pod) and (has_controller(pod) or not comes_back) and not stays(pod)
+        if pod.is_evictable and (pod.controller or not comes_back) and not stays(pod)
     ]
 
 
-def _evicted(api: KubernetesApi, pods: Sequence[Mapping[str, Any]]) -> str | None:
-    """
-    Try once to evict each pod.
-
-    Return a message that lists each pod and why it is still there, or None if there are no pods.
-    """
-    holding = {qualified_name(pod): evict_pod(api, pod) or _ENDING for pod in pods}
-    # List blocked pods first: they matter more than pods that are already terminating.
-    ordered = sorted(holding.items(), key=lambda item: item[1] == _ENDING)
-    return listed([f"pod {name} ({reason})" for name, reason in ordered]) or None
+def pods_on(api: KubernetesApi, node: str) -> list[Pod]:
+    return api.all(Pod, fields=f"spec.nodeName={node}")
 
 
-def evict_pod(api: KubernetesApi, pod: Pod) -> str | None:
-    """Return why the eviction was refused, or None if the pod is terminating or gone."""
-    metadata = pod["metadata"]
-    if metadata.get("deletionTimestamp"):
-        return None
-    stop_if_interrupted(f"evicting pod {qualified_name(pod)}")
-    refusal = api.evict(metadata["namespace"], metadata["name"])
-    return refusal and refusal.rstrip(".")
+def running_pods_in(api: KubernetesApi, namespace: str) -> list[Pod]:
+    """Return the pods of a namespace that have a node, and are neither finished nor terminating."""
+    pods = api.all(Pod, namespace)
+    return [pod for pod in pods if pod.node_name and not (pod.is_finished or pod.is_terminating)]
 
 
-def uid_of(pod: Mapping[str, Any]) -> str:
-    return str(pod["metadata"].get("uid", ""))
+def active_pods(api: KubernetesApi) -> list[Pod]:
+    """Return the pods of all namespaces that are neither finished nor terminating."""
+    unfinished = api.all(Pod, fields="status.phase!=Succeeded,status.phase!=Failed")
+    return [pod for pod in unfinished if not pod.is_terminating]
 
 
-def _owner(pod: Mapping[str, Any]) -> str:
-    """Return the UID of the pod's owner, or the pod's name if it has no owner."""
-    owners = pod["metadata"].get("ownerReferences")
-    return str(owners[0].get("uid", "")) if owners else qualified_name(pod)
+def pending_pods(api: KubernetesApi) -> list[Pod]:
+    return api.all(Pod, fields="status.phase=Pending")
+
+
+def unschedulable_pods(api: KubernetesApi) -> list[Pod]:
+    return [pod for pod in pending_pods(api) if pod.is_unschedulable]
+
+
+def described(pods: Sequence[Pod]) -> str:
+    """Name the pods, with the scheduler's reason for the first."""
+    return f"pod {listed([pod.qualified_name for pod in pods])} ({pods[0].scheduling_failure})"

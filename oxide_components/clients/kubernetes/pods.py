@@ -1,7 +1,10 @@
 """The Pod."""
 
 from datetime import datetime
+from decimal import Decimal
 from functools import cached_property
+
+from oxide_components.common.formats.quantities import amount
 
 from .containers import Container, ContainerStatus
 from .fields import Fields, flag, is_present, json_list, number, parts, text, text_map, timestamp
@@ -54,6 +57,36 @@ class Pod(KubeObject):
     def is_static(self) -> bool:
         return "kubernetes.io/config.mirror" in self.annotations
 
+    @property
+    def is_evictable(self) -> bool:
+        """Whether a drain evicts the pod. It skips static and finished pods, and a DaemonSet's."""
+        return not (self.is_static or self.has_owner("DaemonSet") or self.is_finished)
+
+    @property
+    def is_expendable(self) -> bool:
+        """Whether the pod gives way to ordinary pods, as a placeholder for spare room does."""
+        return self.priority < 0
+
+    @property
+    def controller_uid(self) -> str:
+        """The UID of its controller, such as a ReplicaSet. Empty if it has none."""
+        return self.controller.uid if self.controller else ""
+
+    @property
+    def workload(self) -> str | None:
+        """The kind and name of its Deployment or StatefulSet, as kubectl takes them."""
+        owner = self.controller
+        revision = self.labels.get("pod-template-hash")
+        if owner and owner.kind == "ReplicaSet" and revision:
+            return f"deployment {owner.name.removesuffix(f'-{revision}')}"
+        return f"statefulset {owner.name}" if owner and owner.kind == "StatefulSet" else None
+
+    @property
+    def names_its_node(self) -> bool:
+        """Whether the pod was created with a `nodeName`. A binding has no field manager."""
+        specs = (entry.get("fieldsV1", {}).get("f:spec", {}) for entry in self.managed_fields)
+        return any("f:nodeName" in spec for spec in specs)
+
     @cached_property
     def is_ready(self) -> bool:
         """A pod that is terminating or finished can still have the condition Ready."""
@@ -73,6 +106,42 @@ class Pod(KubeObject):
             return None
         message = scheduled.message.partition(" preemption:")[0]
         return f"{scheduled.reason}: {message.rstrip('.,')}"
+
+    @property
+    def is_unschedulable(self) -> bool:
+        """A pod that waits for a scheduling gate, or for the scheduler's first attempt, is not."""
+        is_rejected = (self.scheduling_failure or "").startswith("Unschedulable:")
+        return is_rejected and not self.is_terminating
+
+    @property
+    def is_held_by_spread(self) -> bool:
+        """Whether a node has room for the pod, but would violate its spread constraints."""
+        return "topology spread constraints" in (self.scheduling_failure or "")
+
+    @property
+    def awaits_volume(self) -> bool:
+        """Whether the scheduler waits for one of its PVCs to be bound."""
+        return "pod has unbound" in (self.scheduling_failure or "")
+
+    def request(self, resource: str) -> Decimal:
+        """Return the least that the scheduler reserves for the pod."""
+
+        def request_of(part: Pod | Container) -> Decimal:
+            return amount(part.requests.get(resource, "0"))
+
+        sidecars = [container for container in self.init_containers if container.is_sidecar]
+        running = sum(map(request_of, [*self.containers, *sidecars]), Decimal())
+        return max(running, request_of(self), *map(request_of, self.init_containers))
+
+    @property
+    def writable_volumes(self) -> list[PodVolume]:
+        mounts = [*container.mounts for container in [*self.init_containers, *self.containers]]
+        names = {mount.name for mount in mounts if not mount.is_read_only}
+        return [
+            volume
+            for volume in self.volumes
+            if volume.name in names and not volume.is_read_only_claim
+        ]
 
     @cached_property
     def claims(self) -> set[str]:

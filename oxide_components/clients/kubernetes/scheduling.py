@@ -7,6 +7,7 @@ from typing import Any, Final, Self
 from oxide_components.common.facts.naming import POOL_NODE_LABEL
 
 from .objects import NETWORK_NOT_READY, UNSCHEDULABLE, KubeNode
+from .pods import Pod as TypedPod
 
 LOCATION: Final = "csi.hetzner.cloud/location"
 """
@@ -116,17 +117,19 @@ class Place:
     def name(self) -> str:
         return self.labels.get(HOST, "")
 
+    def has_taint(self, key: str) -> bool:
+        return any(taint["key"] == key for taint in self.taints)
+
     def is_tolerated_by(self, pod: Pod) -> bool:
         """
         Return whether the pod tolerates all NoSchedule and NoExecute taints of the node. Taints for
         temporary conditions, such as not-ready, are ignored.
         """
-        return all(key in _TEMPORARY for key in self._untolerated(pod))
+        return not self.lasting_taints_for(pod)
 
-    def lasting_taints_for(self, pod: Pod) -> list[Taint]:
-        """Return the taints because of which `is_tolerated_by` is false."""
-        keys = {key for key in self._untolerated(pod) if key not in _TEMPORARY}
-        return [taint for taint in self.taints if taint["key"] in keys]
+    def lasting_taints_for(self, pod: Pod) -> list[str]:
+        """Return the keys of the taints because of which `is_tolerated_by` is false."""
+        return [key for key in self._untolerated(pod) if key not in _TEMPORARY]
 
     def problem_for(self, pod: Pod) -> str:
         """Return why the node cannot run the pod right now, or an empty string if it can."""
@@ -193,19 +196,12 @@ def selector_terms(pod: Pod) -> Terms:
     return [{"matchExpressions": [*selector, *demands(term)]} for term in terms]
 
 
-def names_its_node(pod: Pod) -> bool:
-    """Return whether the pod was created with a `nodeName`. A binding has no field manager."""
-    managers = pod["metadata"].get("managedFields") or ()
-    return any("f:nodeName" in entry.get("fieldsV1", {}).get("f:spec", {}) for entry in managers)
-
-
-def avoids_replicas(pod: Pod) -> bool:
+def avoids_replicas(pod: TypedPod) -> bool:
     """Return whether a required anti-affinity keeps the pod off the nodes of its replicas."""
-    own = Place(labels=pod["metadata"].get("labels") or {})
-    anti_affinity = (pod["spec"].get("affinity") or {}).get("podAntiAffinity") or {}
+    own = Place(labels=pod.labels)
     return any(
         term["topologyKey"] == HOST and own.suits([_label_term(term.get("labelSelector") or {})])
-        for term in anti_affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
+        for term in pod.required_anti_affinity
     )
 
 
@@ -218,10 +214,18 @@ def _equalities(labels: Mapping[str, str] | None) -> list[Mapping[str, Any]]:
     return [{"key": key, "operator": "In", "values": [value]} for key, value in pairs]
 
 
-def volume_terms(volume: Mapping[str, Any]) -> Terms:
-    """Return the node affinity terms of a PersistentVolume. Empty if any node can use it."""
-    required = (volume["spec"].get("nodeAffinity") or {}).get("required") or {}
-    return required.get("nodeSelectorTerms") or ()
+def listed_values(terms: Terms) -> set[str]:
+    """Return the label values that the terms ask for, under any key."""
+    all_demands = [*demands(term) for term in terms]
+    return {*demand["values"] for demand in all_demands if demand["operator"] == "In"}
+
+
+def lists_hostnames(terms: Terms) -> bool:
+    """Return whether only the nodes that the terms name can match them."""
+    return bool(terms) and all(
+        any((demand["key"], demand["operator"]) == (HOST, "In") for demand in demands(term))
+        for term in terms
+    )
 
 
 def terms_text(terms: Terms) -> str:

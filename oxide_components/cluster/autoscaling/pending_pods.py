@@ -1,14 +1,15 @@
 """Check that the pods of an autoscaled node fit on its replacement, and wait until they run."""
 
-from collections.abc import Collection, Iterable, Mapping
-from typing import Any, Final
+from collections.abc import Collection, Iterable
+from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.objects import qualified_name
+from oxide_components.clients.kubernetes.drain import pending_pods
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.scheduling import Place
-from oxide_components.clients.kubernetes.unschedulable import pending_pods
 from oxide_components.cluster.nodes.polling import wait_for
-from oxide_components.cluster.scheduling.forecast import Answer, Change, placement
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.forecast import Change, Forecast
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 
@@ -35,16 +36,13 @@ def unschedulable_reason(
     If the new nodes' labels and taints are unknown, as in some previews, only volumes are checked.
     """
     if expected is None or not is_known(expected):
-        return placement(api, leaving).erased_reason()
-    new = Place(labels=expected.labels, taints=expected.taints)
-    pod_placement = placement(api, leaving, Change(coming=[new]), is_forecast=True)
-    if pod_placement.local_data or not (pods := pod_placement.pods(Answer.NEVER)):
-        return pod_placement.erased_reason() or pod_placement.not_now_reason()
-    nodes = listed(sorted({verdict.node for verdict in pods}))
+        return advice.erasure_reason(Forecast(api).removal(leaving))
+    change = Change(coming=[Place(labels=expected.labels, taints=expected.taints)])
+    removal = Forecast(api, change, looks_once=True).removal(leaving)
     return (
-        f"No node could run {listed([*map(str, pods)])} after replacing {nodes}, because the new "
-        f"nodes of pool {pool} have different labels or taints. Revert your change to the pool, "
-        f"or change the pods' requirements. {pod_placement.let_wait(pods)}"
+        advice.erasure_reason(removal)
+        or advice.changed_pool_reason(removal, pool)
+        or advice.unavailable_reason(removal)
     )
 
 
@@ -87,9 +85,9 @@ def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
     restarting autoscaler removes the taint that keeps pods off it.
     """
     pending = pending_pods(api)
-    return {qualified_name(pod) for pod in pending if not owners_of([pod]).isdisjoint(owners)}
+    return {pod.qualified_name for pod in pending if not owners_of([pod]).isdisjoint(owners)}
 
 
-def owners_of(pods: Iterable[Mapping[str, Any]]) -> set[str]:
+def owners_of(pods: Iterable[Pod]) -> set[str]:
     """Return the UIDs of the pods' owners, such as ReplicaSets."""
-    return {owner["uid"] for pod in pods for owner in pod["metadata"].get("ownerReferences") or []}
+    return {owner.uid for pod in pods for owner in pod.owners}

@@ -6,7 +6,9 @@ A `nodeID` key is derived from the server's UUID, and it is unknown whether Hetz
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
-from oxide_components.cluster.scheduling.forecast import Change, LeftBehindError, placement
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.forecast import Forecast
+from oxide_components.cluster.scheduling.refusals import LeftBehindError
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.errors import listed
 
@@ -25,20 +27,20 @@ def refuse_type_change(api: KubernetesApi, node: NodeView, wanted: WantedNode) -
     if _is_change_back(node, wanted) or not depends_on_uuid(config):
         return
     try:
-        pod_placement = placement(api, [node.name], Change(config_of=lambda _: config))
+        removal = Forecast(api, config_of=lambda _: config).removal([node.name])
     except ApiUnavailableError:
         # The new type may be what brings the API up, or what the first boot needs.
         is_unborn = node.journal is not None and node.journal.action == Do.BOOTSTRAP
         if is_unborn or (node.is_control_plane and node.looks_down):
             return
         raise
-    if pod_placement.local_data:
+    if volumes := removal.local_data.volumes:
         raise LeftBehindError(
             f"{node.name} stays {node.server_type}: the data of "
-            f"{listed([*pod_placement.local_data])} is on its encrypted disk, which it may be "
+            f"{listed([*volumes])} is on its encrypted disk, which it may be "
             f"unable to unlock as {wanted.server_type}. Set the server type back to "
             f"{node.server_type}, and add a pool if you need the new type. Or copy the data "
-            f"elsewhere, and run {pod_placement.release_commands()}"
+            f"elsewhere, and {advice.release_steps(removal)}"
         )
 
 

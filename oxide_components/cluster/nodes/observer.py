@@ -13,7 +13,8 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import Change, placement
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.naming import POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode, WantedNode
@@ -25,7 +26,7 @@ from .health import Health
 from .inputs import ChangeInputs, NodeInputs
 from .journal import Do
 from .servers import Servers
-from .staying import staying_nodes
+from .staying import restart_forecast
 from .steps import is_spared, needs_system
 from .view import REPAIRS, RESTARTS, ClusterView, Goal, NodeView, Power
 
@@ -238,18 +239,18 @@ class Observer:
             if gate.erases(node, do) and node.agreed_volumes is not None:
                 config = node.wanted.config if node.wanted else None
                 config_of = config_reader(self._talosctl, self._cluster.control_planes, config)
-                pod_placement = placement(self._api, [node.name], Change(config_of=config_of))
-                node = replace(node, local_volumes=set(pod_placement.local_data))
+                removal = Forecast(self._api, config_of=config_of).removal([node.name])
+                node = replace(node, local_volumes=set(removal.local_data.volumes))
             if do == Do.CORDON and not node.is_down:
                 config_of = config_reader(self._talosctl, self._cluster.control_planes, node.config)
-                change = Change(staying=staying_nodes(self._cluster), config_of=config_of)
-                view = self._with_unlisted_workers(view, change.staying)
-                pod_placement = placement(self._api, [node.name], change, comes_back=True)
-                node = replace(node, no_room_reason=pod_placement.not_now_reason())
+                forecast = restart_forecast(self._api, self._cluster, config_of)
+                view = self._with_unlisted_workers(view, forecast.change.staying)
+                restart = forecast.restart(node.name)
+                node = replace(node, no_room_reason=advice.unavailable_reason(restart))
                 # A new node has no data yet, and an erasure has its own check.
                 if node.wanted and not (node.is_new or gate.erases(node, do)):
                     stays = partial(is_spared, node, announced_state(node))
-                    node = replace(node, separation_reason=pod_placement.separation_reason(stays))
+                    node = replace(node, separation_reason=advice.separation_reason(restart, stays))
         except ApiUnavailableError as error:
             node = replace(node, no_room_reason=str(error))
         view = _with(view, node)

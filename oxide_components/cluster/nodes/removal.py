@@ -13,14 +13,15 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.hetzner.api import with_retry_advice
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.run_data import deletion_blocks
 from oxide_components.cluster.run_data.activity import Activity
-from oxide_components.cluster.scheduling.forecast import Change, refuse_left_behind
+from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Change, Forecast
+from oxide_components.cluster.scheduling.refusals import refuse_left_behind
+from oxide_components.cluster.scheduling.room_watch import warn_of_stranded_replicas
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
@@ -56,14 +57,12 @@ def remove_nodes(
     cluster: DrainInputs,
     *,
     recorded: Sequence[Endpoint],
-    staying: Sequence[PlannedNode] = (),
-    later: Sequence[Place] = (),
+    change: Change = NO_CHANGE,
 ) -> None:
     """
     Drain and wipe nodes, then allow the deletion of their servers.
 
-    `recorded` are the control planes in the state, `staying` the nodes that remain, and `later` the
-    workers that the run creates afterwards.
+    `recorded` are the control planes in the state, and `change` has the nodes that stay or come.
     """
     if not (names := [node.name for node in removed]):
         return
@@ -87,24 +86,16 @@ def remove_nodes(
             api = control_planes.connect(cluster, [node.name for node in removed])
             cluster = replace(cluster, control_planes=control_planes.endpoints(removed))
             config_of = config_reader(talosctl, cluster.control_planes)
-            change = Change(
-                leaving=names,
-                staying=staying,
-                later=later,
-                config_of=config_of,
-            )
-            _remove(talosctl, api, cluster, removed, change)
+            forecast = Forecast(api, replace(change, leaving=names), config_of)
+            _remove(talosctl, forecast, cluster, removed)
     deletion_blocks.allow_deletion(cluster.run, names)
 
 
 def _remove(
-    talosctl: Talosctl,
-    api: KubernetesApi,
-    cluster: DrainInputs,
-    removed: Sequence[PlannedNode],
-    change: Change,
+    talosctl: Talosctl, forecast: Forecast, cluster: DrainInputs, removed: Sequence[PlannedNode]
 ) -> None:
-    members = [node for node in cluster.control_planes if node.name in change.leaving]
+    api = forecast.api
+    members = [node for node in cluster.control_planes if node.name in forecast.change.leaving]
     voters = [node.name for node in members if etcd.member_status(talosctl, node).is_voting]
     # An unhealthy etcd member leaves first: it counts towards the quorum's size, but has no vote.
     order = sorted(removed, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.name in voters))
@@ -127,10 +118,10 @@ def _remove(
                 "was touched. Repair or replace the unhealthy control plane first "
                 "(docs/troubleshooting.md), then run `pulumi up` again"
             ) from None
-    refuse_left_behind(api, names, change, cluster.urn)
+    removal = refuse_left_behind(forecast, names, cluster.urn)
     wait_for_conditions(api, cluster, names[0])
     try:
-        Loop(talosctl, turns[0].props, turns, api=api, change=change).run()
+        Loop(talosctl, turns[0].props, turns, api=api, forecast=forecast).run()
     except OxideError as error:
         failures = _uncordon_and_report(api, cluster, names, error)
         if isinstance(error, UnmetConditionError):
@@ -142,6 +133,7 @@ def _remove(
             "join again."
         )
         raise OxideError("\n  ".join([head, *failures, fix])) from None
+    warn_of_stranded_replicas(api, removal, cluster.urn)
 
 
 def _turn(cluster: DrainInputs, node: PlannedNode) -> Turn:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.server_losses import losses_of
-from oxide_components.cluster.scheduling.forecast import Change, placement
+from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import (
@@ -106,10 +106,11 @@ class Replacement:
         with suppress(ApiUnavailableError):
             if not is_api_down(node.api, self.name):
                 config_of = config_reader(self._talosctl, node.props.control_planes, wanted.config)
-                pod_placement = placement(node.api, [self.name], Change(config_of=config_of))
-                volumes = set(pod_placement.local_data)
+                data = Forecast(node.api, config_of=config_of).removal([self.name]).local_data
                 return Loss(
-                    volumes=volumes, maybe_local=pod_placement.maybe_local, at_hetzner=at_hetzner
+                    volumes=set(data.volumes),
+                    maybe_local=data.doubtful_claims,
+                    at_hetzner=at_hetzner,
                 )
         refuse_running_worker(node)
         return Loss(at_hetzner=at_hetzner)

@@ -1,16 +1,54 @@
-"""The nodes that a cluster keeps in this run, whether or not they have a Node object."""
+"""The nodes that this run keeps and adds, to which the pods of a restarted node can move."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
+from dataclasses import replace
 
 from hcloud.servers import BoundServer
 
+from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.machine_config.config_diff import taint_objects
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.common.facts.naming import LABEL_INDEX, LABEL_POOL, LABEL_ROLE
+from oxide_components.cluster.scheduling.forecast import Change, Forecast
+from oxide_components.cluster.storage.local_data import ConfigReader
+from oxide_components.common.facts.naming import LABEL_INDEX, LABEL_POOL, LABEL_ROLE, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.engine.properties import is_known
 
 from . import journal
 from .servers import Servers
+
+
+def restart_forecast(
+    api: KubernetesApi, cluster: ClusterAccess, config_of: ConfigReader | None = None
+) -> Forecast:
+    """Return the forecast for a drain that begins now."""
+    return Forecast(api, Change(staying=staying_nodes(cluster)), config_of)
+
+
+def previewed_forecast(api: KubernetesApi, cluster: ClusterAccess, config: str) -> Forecast:
+    """Return the forecast for a drain in the update, which first removes and adds its nodes."""
+    handovers = Handovers.of(cluster)
+    change = Change(leaving=handovers.removed() or ())
+    # Asking a silent Hetzner would take long. Without the staying nodes, the preview can only miss
+    # a warning. The update lists the servers, or fails.
+    if handovers.staying() is not None or Servers(cluster).are_known():
+        staying = staying_nodes(cluster)
+        coming = new_workers(cluster, {node.name for node in staying})
+        change = replace(change, staying=staying, coming=coming)
+    return Forecast(api, change, lambda _: config, looks_once=True)
+
+
+def new_workers(cluster: ClusterAccess, existing: Collection[str]) -> list[Place]:
+    """Return what is known about the desired workers that are not among the `existing` nodes."""
+    return [
+        Place.planned(
+            "", node.pool, node.name, taint_objects(node.config) if is_known(node.config) else ()
+        )
+        for node in Handovers.of(cluster).known_wanted().values()
+        if node.role == ROLE_WORKER and node.name not in existing
+    ]
 
 
 def staying_nodes(cluster: ClusterAccess) -> Sequence[PlannedNode]:
@@ -25,11 +63,6 @@ def staying_nodes(cluster: ClusterAccess) -> Sequence[PlannedNode]:
         return staying
     servers = Servers(cluster).by_node()
     return [_node_of(name, server) for name, server in servers.items() if _stays(server)]
-
-
-def are_staying_known(cluster: ClusterAccess) -> bool:
-    """Return whether a preview can call `staying_nodes` without a long wait."""
-    return Handovers.of(cluster).staying() is not None or Servers(cluster).are_known()
 
 
 def _stays(server: BoundServer) -> bool:

@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from typing import Final
 
-from oxide_components.clients.kubernetes.scheduling import Pod, Taint
+from oxide_components.clients.kubernetes.pods import Pod
+from oxide_components.clients.kubernetes.scheduling import Taint
 from oxide_components.cluster.machine_config.config_diff import changed_keys
 from oxide_components.cluster.machine_config.volume_changes import for_running_node
 from oxide_components.common.facts.nodes import WantedNode

@@ -2,15 +2,14 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
-from functools import cache
-from typing import Final
+from dataclasses import InitVar, dataclass, replace
+from typing import Any, Final, cast
 
 from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.cluster.autoscaling.pool_props import AutoscaledPoolProps
 from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.node_props import NodeProps
-from oxide_components.cluster.nodes.preview.announcement import MAY_RESTART, Effect
+from oxide_components.cluster.nodes.preview.announcement import MAY_RESTART, DrainFacts, Effect
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.cluster.state.preview import Preview, Step
 from oxide_components.cluster.state.resource_types import ResourceType
@@ -33,6 +32,8 @@ assume that evicted pods stop immediately.
 _KUBERNETES_MINUTES: Final = 1.0
 """Estimated minutes for upgrading Kubernetes on one node."""
 
+_UNCHECKED: Final = DrainFacts()
+
 
 @dataclass(frozen=True)
 class NodeStep:
@@ -52,6 +53,15 @@ class NodeStep:
     """The etcd members during the change. None if etcd is unaffected."""
     ends: float = 0
     """The estimated time at which this change ends, in minutes since the start of the update."""
+    drain: InitVar[DrainFacts] = _UNCHECKED
+    """The preview's forecast. It is no field, because `--json` prints all fields unmasked."""
+
+    def __post_init__(self, drain: DrainFacts) -> None:
+        vars(self)["drain"] = drain
+
+    @property
+    def previewed_drain(self) -> DrainFacts:
+        return cast(DrainFacts, vars(self)["drain"])
 
     @property
     def loses_quorum(self) -> bool:
@@ -68,52 +78,93 @@ class NodeStep:
 def node_steps(preview: Preview) -> list[NodeStep]:
     """Return all planned node changes in execution order."""
     steps_by_urn = _steps_by_urn(preview)
-    waiting = {urn for urn, (first, *_) in steps_by_urn.items() if first.effect == Effect.WAITING}
-    kinds = {urn: step.kind for urn, step in preview.steps.items()}
-    autoscaled = {urn for urn in steps_by_urn if kinds.get(urn) == ResourceType.AUTOSCALED_POOL}
-
-    @cache
-    def before(urn: str) -> frozenset[str]:
-        """
-        Return the URNs of the resources that change a node and must finish before the resource
-        `urn` can start.
-        """
-        near = preview.steps[urn].dependencies if urn in preview.steps else ()
-        if urn == _END:
-            near = [*steps_by_urn.keys() - {_END}]
-        elif urn in autoscaled:
-            # An autoscaled pool is updated after all non-autoscaled nodes of its cluster, although
-            # it has no Pulumi dependency on them.
-            cluster = steps_by_urn[urn][0].cluster
-            near = [
-                other
-                for other in steps_by_urn.keys() - autoscaled - {_END}
-                if steps_by_urn[other][0].cluster == cluster
-            ]
-        return frozenset(near).intersection(steps_by_urn.keys() - waiting).union(*map(before, near))
-
+    order = _Order(preview, steps_by_urn)
     members = defaultdict[str, set[str]](set)
     for step in preview.of(ResourceType.NODE):
         node, _ = step.both(NodeProps)
         if node and node.is_control_plane:
             members[node.cluster_name].add(node.node_name)
     steps: list[NodeStep] = []
-    ends: dict[str, float] = {}
     for urn, changes in steps_by_urn.items():
         is_new = changes[0].effect == Effect.CREATED
         # For a new node, use the dependencies of its server resource instead of those of the `Node`
         # resource, because new servers are created in parallel.
-        begun = before(preview.steps[urn].wanted["server_urn"] if is_new else urn)
-        direct = begun.difference(*map(before, begun))
-        after = [steps_by_urn[earlier][-1].node for earlier in steps_by_urn if earlier in direct]
-        ends[urn] = max((ends[earlier] for earlier in begun), default=0)
-        is_upgrade = kinds.get(urn) == ResourceType.KUBERNETES_VERSION
+        wait = order.wait_of(preview.steps[urn].wanted["server_urn"] if is_new else urn)
+        after = order.last_nodes(wait)
+        end = wait.end
+        is_upgrade = order.kind_of(urn) == ResourceType.KUBERNETES_VERSION
         for change in changes:
-            ends[urn] += _KUBERNETES_MINUTES if is_upgrade else _MINUTES[change.effect]
+            end += _KUBERNETES_MINUTES if is_upgrade else _MINUTES[change.effect]
             votes = _votes(change, members[change.cluster])
-            steps.append(replace(change, after=after, etcd=votes, ends=ends[urn]))
+            steps.append(replace(change, after=after, etcd=votes, ends=end))
             after = [change.node]
+        order.ends[urn] = end
     return steps
+
+
+@dataclass
+class _Wait:
+    """
+    The resources that change a node, and must finish before another resource can start.
+
+    Each is one bit. Sets would grow with the square of the nodes, which take turns.
+    """
+
+    earlier: int = 0
+    indirect: int = 0
+    """Those of `earlier` for which another of them waits."""
+    end: float = 0
+
+
+class _Order:
+    """Follows the preview's dependencies. Record a resource's end before you ask for the next."""
+
+    def __init__(self, preview: Preview, steps_by_urn: Mapping[str, Sequence[NodeStep]]) -> None:
+        self._preview = preview
+        self._steps = steps_by_urn
+        acting = [urn for urn, steps in steps_by_urn.items() if steps[0].effect != Effect.WAITING]
+        self._bits = {urn: 1 << index for index, urn in enumerate(acting)}
+        self._nodes = {bit: steps_by_urn[urn][-1].node for urn, bit in self._bits.items()}
+        self._waits: dict[str, _Wait] = {}
+        self.ends: dict[str, float] = {}
+
+    def kind_of(self, urn: str) -> str:
+        return step.kind if (step := self._preview.steps.get(urn)) else ""
+
+    def wait_of(self, urn: str) -> _Wait:
+        if urn not in self._waits:
+            wait = _Wait()
+            for dependency in self._dependencies(urn):
+                before = self.wait_of(dependency)
+                bit = self._bits.get(dependency, 0)
+                wait.earlier |= before.earlier | bit
+                wait.indirect |= before.earlier if bit else before.indirect
+                wait.end = max(wait.end, before.end, self.ends.get(dependency, 0) if bit else 0)
+            self._waits[urn] = wait
+        return self._waits[urn]
+
+    def last_nodes(self, wait: _Wait) -> list[str]:
+        """Return the nodes that are awaited directly."""
+        names = []
+        direct = wait.earlier & ~wait.indirect
+        while lowest := direct & -direct:
+            names.append(self._nodes[lowest])
+            direct -= lowest
+        return names
+
+    def _dependencies(self, urn: str) -> Sequence[str]:
+        if urn == _END:
+            return [other for other in self._steps if other != _END]
+        if urn in self._steps and self.kind_of(urn) == ResourceType.AUTOSCALED_POOL:
+            # An autoscaled pool is updated after all non-autoscaled nodes of its cluster, although
+            # it has no Pulumi dependency on them.
+            return [
+                other
+                for other, steps in self._steps.items()
+                if self.kind_of(other) not in ("", ResourceType.AUTOSCALED_POOL)
+                and steps[0].cluster == self._steps[urn][0].cluster
+            ]
+        return step.dependencies if (step := self._preview.steps.get(urn)) else ()
 
 
 def _steps_by_urn(preview: Preview) -> dict[str, list[NodeStep]]:
@@ -149,17 +200,25 @@ def _removed(preview: Preview, urn: str, _step: Step) -> Iterator[NodeStep]:
     return _leaving(preview, urn, "removed")
 
 
-def _superseded(preview: Preview, _urn: str, step: Step) -> Iterator[NodeStep]:
+def _superseded(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:
     """Yield the workers that `ReplacedWorkers` removes once their replacements are Ready."""
-    for urn in step.dependencies:
-        yield from _leaving(preview, urn, "superseded")
+    own = preview.facts.get(urn, {})
+    for roster in step.dependencies:
+        # The `Roster` has no forecast if an earlier run has replaced these workers.
+        for change in _leaving(preview, roster, "superseded"):
+            yield replace(change, drain=_drain_of(own)) if own else change
 
 
 def _leaving(preview: Preview, urn: str, group: str) -> Iterator[NodeStep]:
     """Yield a group of the nodes that a `Roster` has logged. Other resources log no such group."""
-    for name, role in preview.facts.get(urn, {}).get(group, {}).items():
+    facts = preview.facts.get(urn, {})
+    for name, role in facts.get(group, {}).items():
         cluster = preview.steps[urn].wanted["cluster_name"]
-        yield NodeStep(cluster, name, role, _GONE, Effect.DELETED)
+        yield NodeStep(cluster, name, role, _GONE, Effect.DELETED, drain=_drain_of(facts))
+
+
+def _drain_of(facts: Mapping[str, Any]) -> DrainFacts:
+    return DrainFacts(**facts.get("drain", {}))
 
 
 def _last_deletions(
@@ -211,7 +270,14 @@ def _announced(preview: Preview, urn: str, node: NodeInputs) -> Iterator[NodeSte
     """
     if (facts := preview.facts.get(urn)) is not None:
         effect = Effect(facts["effect"])
-        yield NodeStep(node.cluster_name, node.node_name, node.role, facts["change"], effect)
+        yield NodeStep(
+            node.cluster_name,
+            node.node_name,
+            node.role,
+            facts["change"],
+            effect,
+            drain=_drain_of(facts),
+        )
 
 
 def _autoscaled(preview: Preview, urn: str, step: Step) -> Iterator[NodeStep]:

@@ -18,7 +18,8 @@ from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.bootstrap.restore_label import label_command, write_label
 from oxide_components.cluster.nodes.inputs import ChangeInputs
-from oxide_components.cluster.scheduling.forecast import Change, placement
+from oxide_components.cluster.scheduling.advice import separation_reason
+from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
@@ -96,12 +97,9 @@ def check_local_data(api: KubernetesApi, comparison: Comparison) -> None:
     """A kubelet ends its pods when it shuts down, so they move as in a drain."""
     cluster = comparison.cluster
     with TimedTalosctl(cluster.outputs["talosconfig"], THOROUGH_TIMEOUT) as talosctl:
-        change = Change(config_of=config_reader(talosctl, cluster.control_planes))
-        placements = [
-            placement(api, [worker.name], change, comes_back=True)
-            for worker in comparison.outdated_workers.values()
-        ]
-    if reasons := [*filter(None, (each.separation_reason() for each in placements))]:
+        forecast = Forecast(api, config_of=config_reader(talosctl, cluster.control_planes))
+        restarts = [forecast.restart(node.name) for node in comparison.outdated_workers.values()]
+    if reasons := [*filter(None, map(separation_reason, restarts))]:
         lines = "\n  ".join(reasons)
         raise OxideError(
             f"nothing was changed, because a reboot moves pods as a drain does:\n  {lines}\n  "

@@ -5,9 +5,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes import cilium_agents
 from oxide_components.clients.kubernetes.api import MERGE_PATCH, ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.drain import is_finished, uid_of
-from oxide_components.clients.kubernetes.objects import qualified_name
-from oxide_components.clients.kubernetes.services import is_serving
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.common.process.progress import (
@@ -48,8 +46,8 @@ def renew_watches(api: KubernetesApi, workers: Iterable[TalosNode]) -> None:
 
 def unready_pods(api: KubernetesApi) -> dict[str, str]:
     """Return the name of each pod by its UID."""
-    pods = (pod for pod in api.items("/api/v1/pods") if not is_finished(pod))
-    return {uid_of(pod): qualified_name(pod) for pod in pods if not is_serving(pod)}
+    pods = api.all(Pod)
+    return {pod.uid: pod.qualified_name for pod in pods if not (pod.is_ready or pod.is_finished)}
 
 
 def await_pods(api: KubernetesApi, ignored_uids: Collection[str] = ()) -> None:

@@ -9,7 +9,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.stale_nodes import delete_node_of
 from oxide_components.cluster.hetzner.stock import NoTrialServerError
 from oxide_components.cluster.nodes.replacement import Loss, Replacement, Target
-from oxide_components.cluster.scheduling.forecast import maybe_local_warning
+from oxide_components.cluster.scheduling.advice import doubtful_claims_warning
 from oxide_components.cluster.state.clusters import preview_needs_api
 from oxide_components.commands.advice import for_stack
 from oxide_components.commands.output.streams import unfiltered_stdout
@@ -217,7 +217,7 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
         for message in loss.at_hetzner:
             print(f"{message}.")
     if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):
-        print(f"{maybe_local_warning(maybe_local)}.")
+        print(f"{doubtful_claims_warning(maybe_local)}.")
     print("Hetzner volumes keep their data.")
     if request.new_server and not request.ignore_stock:
         print("Before each deletion, a trial server checks the stock. It is billed for one hour.")

@@ -9,7 +9,7 @@ import pulumi
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.clients.kubernetes.scheduling import Pod
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.attachment import ServerDrift
@@ -31,15 +31,17 @@ from oxide_components.cluster.nodes.preview.announcement import (
     Effect,
     PlannedChange,
     announce,
+    tell_plan,
 )
-from oxide_components.cluster.nodes.preview.removals import quick_placement
+from oxide_components.cluster.nodes.preview.removals import quick_forecast
 from oxide_components.cluster.nodes.preview.restarts import announce_repairs, preview_restart
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.steps import config_changes, is_spared, needs_type
 from oxide_components.cluster.nodes.view import NodeView
 from oxide_components.cluster.run_data.deletion_blocks import require_removed
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import Change, LeftBehindError
+from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Restart
+from oxide_components.cluster.scheduling.refusals import LeftBehindError
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.command_line import engine_command
@@ -110,7 +112,8 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             return effect != Effect.WAITING or needs_record
         _announce(news, description, effect)
         if touches_node and effect != Effect.CREATED:
-            _preview_effects(olds, news, effect, plans_drain=plans_drain)
+            restart = _preview_effects(olds, news, effect, plans_drain=plans_drain)
+            tell_plan(news.urn, restart, change=description, effect=effect)
             _refuse_locked_data(olds, news)
         return True
 
@@ -220,9 +223,9 @@ def _announce(news: NodeProps, description: str, effect: Effect) -> None:
 
 def _preview_effects(
     olds: NodeProps, props: NodeProps, effect: Effect, *, plans_drain: bool
-) -> None:
+) -> Restart | None:
     if not (props.kubeconfig and is_known(props.cluster_name)):
-        return
+        return None
     handovers = Handovers.of(props)
     # While this node waits for the others, the update repairs them.
     peers = set(handovers.known_wanted())
@@ -235,7 +238,7 @@ def _preview_effects(
     announce_repairs(props, {props.node_name, *peers})
     health = handovers.previewed_health(props.node_name)
     if not effect.takes_out or (health and health.looks_down):
-        return
+        return None
 
     def stays(pod: Pod) -> bool:
         # Only the update knows whether an unfinished change still needs a drain.
@@ -243,7 +246,7 @@ def _preview_effects(
             return True
         return effect == Effect.DRAINED and is_spared(olds.view, props.wanted, pod)
 
-    preview_restart(props, olds.reached.config, stays)
+    return preview_restart(props, olds.reached.config, stays)
 
 
 def _refuse_locked_data(olds: NodeProps, news: NodeProps) -> None:
@@ -328,17 +331,15 @@ def _refuse_erasure(props: NodeProps) -> None:
         )
     cluster = replace(props, talosconfig=talosconfig)
     try:
-        _, placement = quick_placement(
-            cluster, [name], Change(), unpack(props.machine_configuration)
-        )
+        _, removal = quick_forecast(cluster, [name], NO_CHANGE, unpack(props.machine_configuration))
     except OxideError as error:
         raise OxideError(
             f"{name} keeps its server: Oxide cannot check it for local volumes ({error}). Check "
             f"that your IP address is in adminCidrs. If the cluster is down, run {command}"
         ) from None
-    if placement.local_data:
+    if volumes := removal.local_data.volumes:
         raise OxideError(
-            f"{name} keeps its server: the data of {listed([*placement.local_data])} is on its "
+            f"{name} keeps its server: the data of {listed([*volumes])} is on its "
             f"local disk. To erase it, run `oxide replace {name} --new-server --erase-local-volumes`"
         )
 

@@ -6,11 +6,13 @@ from contextlib import suppress
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.nodes.preview.removals import preview_removals
+from oxide_components.cluster.nodes.preview.announcement import tell_plan
+from oxide_components.cluster.nodes.preview.removals import preview_removals, warn_of_server_losses
 from oxide_components.cluster.nodes.removal import ProtectedError, remove_nodes
 from oxide_components.cluster.nodes.user_conditions import OF_REMOVED_POOL, UnmetConditionError
 from oxide_components.cluster.run_data import deletion_blocks
-from oxide_components.cluster.scheduling.forecast import LeftBehindError
+from oxide_components.cluster.scheduling.forecast import NO_CHANGE
+from oxide_components.cluster.scheduling.refusals import LeftBehindError
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_info, log_warning
@@ -52,7 +54,8 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             deletion_blocks.allow_deletion(news.run, names)
             return olds.pool != news.pool
         if names:
-            preview_removals(olds, names, news, after_repairs=True)
+            warn_of_server_losses(olds, names)
+            tell_plan(news.urn, preview_removals(olds, names, news, NO_CHANGE, after_repairs=True))
         return True
 
     def create(self, props: ReplacedWorkersProps) -> ReplacedWorkersProps:

@@ -20,16 +20,22 @@ from typing import Any
 import pulumi
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, with_retry_advice
-from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.cluster.nodes.connection import answering, working_api
 from oxide_components.cluster.nodes.journal import Do
-from oxide_components.cluster.nodes.preview.removals import preview_removals
+from oxide_components.cluster.nodes.preview.announcement import tell_plan
+from oxide_components.cluster.nodes.preview.removals import preview_removals, warn_of_server_losses
 from oxide_components.cluster.nodes.removal import leaving_order, remove_nodes
 from oxide_components.cluster.nodes.roster_props import RosterProps, new_nodes
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.run_data import deletion_blocks
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.common.facts.naming import LABEL_POOL, ROLE_CONTROL_PLANE, ROLE_WORKER
+from oxide_components.cluster.scheduling.forecast import Change, Removal
+from oxide_components.common.facts.naming import (
+    LABEL_POOL,
+    ROLE_CONTROL_PLANE,
+    ROLE_WORKER,
+    node_group,
+)
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.common.process.progress import log_facts, log_info
 from oxide_components.engine.command_line import engine_command
@@ -99,6 +105,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             deletion_blocks.block_deletion(news.run, _names(olds.leaving) - news.names)
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
+        facts = {}
         if news.run.is_update:
             waiting = olds.with_server(olds.superseded or ())
             deletion_blocks.block_deletion(news.run, (olds.names | _names(waiting)) - news.names)
@@ -106,14 +113,15 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             if refusal := omitted_pools_refusal(olds, news):
                 raise OxideError(refusal)
             handovers.record_empty_pools(news.empty_pools or ())
-            _tell_plan(replace(olds, superseded=waiting), news)
+            facts = _leaving_by_group(replace(olds, superseded=waiting), news)
+            log_facts(news.urn, **facts)
         closes_access = announce_closing(olds)
         if not (closes_access or _needs_update(olds, news)):
             return False
         # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
             olds = olds.without_deleted(LOOKUP_TIMEOUT)
-        _announce(olds, news)
+        tell_plan(news.urn, _announce(olds, news), **facts)
         if news.run.is_update:
             roster_repairs.preview(olds, news, news.names)
         return True
@@ -156,17 +164,11 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         former_names = former_names.union(leaving) - news.names
         roster_repairs.keep(news, [node.name for node in _readmitted(olds, news)])
         news = _repair_nodes(news, olds.control_planes)
-        staying = _staying(olds, news)
+        change = _change(olds, news)
         try:
-            remove_nodes(
-                removed,
-                news,
-                recorded=olds.control_planes,
-                staying=staying,
-                later=_growing_pools(olds, news),
-            )
+            remove_nodes(removed, news, recorded=olds.control_planes, change=change)
             if former_names:
-                make_room(news, former_names, [node.name for node in staying])
+                make_room(news, former_names, [node.name for node in change.staying])
         except UntouchedError:
             # Leave the state unchanged. No removal has started, so the user must be able to restore
             # the previous node count even if the cluster is unreachable.
@@ -210,10 +212,11 @@ def nodes_to_remove(
     return [node for node in removed if node not in superseded], [*deferred, *superseded]
 
 
-def _growing_pools(olds: RosterProps, news: RosterProps) -> list[Place]:
-    """Return a `Place` for each new worker, and for each new autoscaled pool."""
+def _change(olds: RosterProps, news: RosterProps) -> Change:
+    """Servers are created after the removal, and so are new autoscaled pools."""
     pools = set(news.autoscaled_pools) - set(olds.autoscaled_pools)
-    return [*news.new_places(new_nodes(olds, news)), *map(news.new_place, pools)]
+    later = [*news.new_places(new_nodes(olds, news)), *map(news.new_place, pools)]
+    return Change(staying=_staying(olds, news), later=later)
 
 
 def _needs_update(olds: RosterProps, news: RosterProps) -> bool:
@@ -288,15 +291,14 @@ def _staying(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:
     return [node for node in olds.planned if node.name in wanted]
 
 
-def _tell_plan(olds: RosterProps, news: RosterProps) -> None:
-    """Send `oxide plan` the name and role of each node that leaves, in the order of removal."""
+def _leaving_by_group(olds: RosterProps, news: RosterProps) -> dict[str, dict[str, str]]:
+    """Return the role of each node that leaves, in the order of removal, for `oxide plan`."""
     removed, superseded = nodes_to_remove(olds, news)
-    log_facts(
-        news.urn,
-        removed={node.name: node.role for node in leaving_order(removed)},
-        superseded={node.name: node.role for node in leaving_order(superseded)},
-        autoscaled=dict.fromkeys(_nodes_of_ended_pools(olds, news), ROLE_WORKER),
-    )
+    return {
+        "removed": {node.name: node.role for node in leaving_order(removed)},
+        "superseded": {node.name: node.role for node in leaving_order(superseded)},
+        "autoscaled": dict.fromkeys(_nodes_of_ended_pools(olds, news), ROLE_WORKER),
+    }
 
 
 def _ended_pools(olds: RosterProps, news: RosterProps) -> set[str]:
@@ -312,7 +314,8 @@ def _nodes_of_ended_pools(olds: RosterProps, news: RosterProps) -> list[str]:
     return [name for name, server in servers if server.labels.get(LABEL_POOL) in pools]
 
 
-def _announce(olds: RosterProps, news: RosterProps) -> None:
+def _announce(olds: RosterProps, news: RosterProps) -> Removal | None:
+    """Report the removals, and return their forecast."""
     removed, superseded = nodes_to_remove(olds, news)
     for node in leaving_order(removed):
         from_etcd = "removed from etcd, " if node.role == ROLE_CONTROL_PLANE else ""
@@ -335,19 +338,18 @@ def _announce(olds: RosterProps, news: RosterProps) -> None:
     for name in autoscaled:
         log_info(news.urn, f"{name} will be removed with its pool: drained and deleted")
     ended_pools = _ended_pools(olds, news)
-    if leaving or ended_pools:
-        preview_removals(
-            olds,
-            leaving,
-            news,
-            coming=news.new_places([*new_nodes(olds, news), *readmitted]),
-            staying=_staying(olds, news),
-            ended_pools=ended_pools,
-            autoscaled=autoscaled,
-            later=_growing_pools(olds, news),
-            # Workers that an earlier run replaced are removed only after the new ones are healthy.
-            after_repairs=not ended_pools and leaving.isdisjoint(olds.names),
-        )
+    if not (leaving or ended_pools):
+        return None
+    warn_of_server_losses(olds, {*leaving, *autoscaled})
+    # The preview covers the whole update, in which old workers leave after the new ones have come.
+    change = replace(
+        _change(olds, news),
+        coming=news.new_places([*new_nodes(olds, news), *readmitted]),
+        ended_groups=[node_group(olds.cluster_name, pool) for pool in ended_pools],
+    )
+    # Workers that an earlier run replaced are removed only after the new ones are healthy.
+    after_repairs = not ended_pools and leaving.isdisjoint(olds.names)
+    return preview_removals(olds, leaving, news, change, after_repairs=after_repairs)
 
 
 def _readmitted(olds: RosterProps, news: RosterProps) -> list[PlannedNode]:

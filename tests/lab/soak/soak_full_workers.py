@@ -200,7 +200,7 @@ def test_an_autoscaled_pool_takes_the_pods_of_a_removed_worker_up_to_its_maximum
         stack.up()
         _await_all_pods(stack)
         stack.kubectl("scale", f"deployment/{APPLICATION}", "--replicas=3")
-        eventually("a finding", lambda: "no node has room" in stack.diagnose().stdout)
+        eventually("a finding", lambda: "no node accepts it" in stack.diagnose().stdout)
         assert not stack.planned()
         assert _worker_types(stack) == ["cx33"] * 2
     assert failures == []

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.cluster.autoscaling import autoscaler_groups, pending_pods
 from oxide_components.common.facts import naming
@@ -204,7 +205,7 @@ def _make_pods_unschedulable(monkeypatch: pytest.MonkeyPatch, seconds: float = 1
         )
 
     pod = {"metadata": {"ownerReferences": [{"uid": "web"}]}}
-    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
+    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [Pod(pod)])
     for module in (autoscaled_pool, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", waiting)
 
@@ -279,7 +280,7 @@ def test_pods_that_were_already_pending_do_not_block_the_replacement(
 ) -> None:
     """More pods may be pending than the pool can ever hold."""
     pod = {"metadata": {"ownerReferences": [{"uid": "queue"}]}}
-    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [pod])
+    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [Pod(pod)])
     for module in (autoscaled_pool, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", lambda *_: {"default/queue-9"})
     props = pool.props()

@@ -7,12 +7,13 @@ from functools import partial
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
 from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
-from oxide_components.clients.kubernetes.scheduling import Pod
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.nodes.room_watch import NoRoomError, RoomWatch
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
-from oxide_components.cluster.scheduling.forecast import Change, Placement
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.forecast import Drain, Forecast, Removal, Restart
+from oxide_components.cluster.scheduling.room_watch import NoRoomError, RoomWatch
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.process.progress import log_warning, stop_if_interrupted
 from oxide_components.errors import OxideError, listed
@@ -34,16 +35,16 @@ class ClusterNode:
             stop_if_interrupted(f"cordoning {self.name}")
             self.api.set_unschedulable(self.name, True)
 
-    def drain_for_good(self, placement: Placement, change: Change) -> bool:
+    def drain_for_good(self, forecast: Forecast, removal: Removal) -> bool:
         """Like `drain`, but put the node back in service and raise if its pods find no room."""
         node = self.api.node(self.name)
-        if node is None or placement.broken or placement.opens_control_planes:
-            return self.drain(placement)
-        watch = RoomWatch(self.api, self.cluster, node, change, placement)
+        if node is None or removal.broken or removal.destinations.opens_control_planes:
+            return self.drain(removal)
+        watch = RoomWatch(forecast, removal, node, self.urn, self.cluster.drain_timeout)
         try:
             watch.refuse_shortage()
             spare_pods = watch.try_spare_pods()
-            is_complete = self.drain(placement, evicted=spare_pods, look=watch.look)
+            is_complete = self.drain(removal, evicted=spare_pods, look=watch.look)
             watch.await_places()
         except OxideError as error:
             if watch.stranded or isinstance(error, NoRoomError):
@@ -53,46 +54,46 @@ class ClusterNode:
 
     def drain(
         self,
-        placement: Placement | None = None,
+        pods: Drain | None = None,
         *,
-        comes_back: bool = False,
         is_down: bool = False,
         evicted: Sequence[Pod] = (),
         look: Callable[[], None] = lambda: None,
     ) -> bool:
         """
-        Evict the pods, except `placement.staying`, and return whether all were evicted.
+        Evict the pods, except `pods.staying`, and return whether all were evicted.
 
-        Other nodes first take over the traffic, unless the node `is_down`. If the node
-        `comes_back`, pods without a controller are not evicted. `evicted` and `look` are passed on.
+        Other nodes first take over the traffic, unless the node `is_down`. Before a `Restart`, pods
+        without a controller are not evicted. `evicted` and `look` are passed on.
         """
         name = self.name
-        placement = placement or Placement()
+        pods = pods or Drain()
+        comes_back = isinstance(pods, Restart)
         if self.api.node(name) is None:
             return True
-        if placement.staying:
-            reason = f"no other node accepts {listed(placement.staying)}"
+        if pods.staying:
+            reason = f"no other node accepts {listed(pods.staying)}"
             text = f"{name} is not drained completely: {reason}"
             log_warning(self.urn, f"{text}. These pods stop when the node stops")
-        if comes_back and placement.lone_pods:
-            pods = ", ".join(placement.lone_pods)
-            text = f"{pods} will be lost in the restart: no controller recreates these pods"
+        if comes_back and pods.lone_pods:
+            lost = ", ".join(advice.lone_pods(pods))
+            text = f"{lost} will be lost in the restart: no controller recreates these pods"
             log_warning(self.urn, text)
         handover = TrafficHandover(self.api, self.cluster, name)
         # If the drain fails, the remaining pods still serve traffic, so restore the targets.
         with undo_on_failure(self.urn, name, self._include_in_services):
             if not is_down:
-                handover.await_takeover(placement.stays, placement)
+                handover.await_takeover(pods.stays, pods)
             # While a PDB holds a load balancer's last pod here, the exclusion would cut it off.
-            is_held = not (placement.staying or handover.evict_last_local_pods())
-            if not (placement.staying or is_held):
+            is_held = not (pods.staying or handover.evict_last_local_pods())
+            if not (pods.staying or is_held):
                 self._exclude_from_services(handover)
             evict = partial(drain, self.api, name, self.cluster.drain_timeout, self.urn)
             evicted = [*evicted, *handover.pods.evicted]
-            evict(comes_back=comes_back, stays=placement.stays, evicted=evicted, look=look)
+            evict(comes_back=comes_back, stays=pods.stays, evicted=evicted, look=look)
             if is_held:
                 self._exclude_from_services(handover)
-        return not placement.staying
+        return not pods.staying
 
     def put_back(self) -> None:
         """Undo the cordon and the exclusion from load balancers, unless a user has set them."""

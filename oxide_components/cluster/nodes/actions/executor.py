@@ -17,10 +17,10 @@ from oxide_components.cluster.nodes import disk_key
 from oxide_components.cluster.nodes.decision import Action, announced_state
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.observer import Turn
-from oxide_components.cluster.nodes.staying import staying_nodes
+from oxide_components.cluster.nodes.staying import restart_forecast
 from oxide_components.cluster.nodes.steps import restarts, steps
 from oxide_components.cluster.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
-from oxide_components.cluster.scheduling.forecast import Change, placement
+from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.errors import OxideError
 
 from . import (
@@ -48,7 +48,7 @@ class Executor:
     talosctl: Talosctl
     api: KubernetesApi
     turn: Turn
-    change: Change | None
+    forecast: Forecast
 
     @cached_property
     def _node(self) -> ManagedNode:
@@ -56,7 +56,7 @@ class Executor:
 
     @cached_property
     def _removed_node(self) -> RemovedNode:
-        return RemovedNode(self.talosctl, self.api, self.turn.props, self.change or Change())
+        return RemovedNode(self.talosctl, self.turn.props, self.forecast)
 
     def execute(self, action: Action, view: NodeView) -> None:
         if view.goal == Goal.REMOVE:
@@ -112,9 +112,8 @@ def _cordon(node: ManagedNode) -> None:
 
 
 def _drain(node: ManagedNode) -> None:
-    change = Change(staying=staying_nodes(node.props))
-    pod_placement = placement(node.api, [node.name], change, comes_back=True)
-    node.drain(pod_placement, comes_back=True, is_down=node.view.is_down)
+    restart = restart_forecast(node.api, node.props).restart(node.name)
+    node.drain(restart, is_down=node.view.is_down)
 
 
 def _reboot(node: ManagedNode) -> None:

@@ -14,7 +14,7 @@ from oxide_components.cluster.nodes import config_change, config_keys, taints
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.steps import config_changes, new_evicting_taints
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
-from oxide_components.cluster.scheduling.forecast import placement
+from oxide_components.cluster.scheduling.forecast import Forecast
 
 from .managed_node import ManagedNode
 
@@ -102,7 +102,7 @@ def evict(node: ManagedNode) -> None:
     handover = TrafficHandover(node.api, node.props, node.name)
     if not node.view.is_down and Do.DRAIN not in node.view.since(Do.CORDON):
         # The node stays in the load balancers, because its other pods keep running.
-        handover.await_takeover(stays, placement(node.api, [node.name], comes_back=True))
+        handover.await_takeover(stays, Forecast(node.api).restart(node.name))
     timeout = node.props.drain_timeout
     drain(node.api, node.name, timeout, node.urn, stays=stays, evicted=handover.pods.evicted)
 

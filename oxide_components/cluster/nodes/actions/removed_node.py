@@ -11,14 +11,15 @@ None of them deletes the server. Pulumi does that at the end of the run.
 
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
+from oxide_components.clients.kubernetes.api import ApiUnavailableError
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.user_conditions import wait_for_conditions
-from oxide_components.cluster.scheduling.forecast import Change, wait_for_removal
+from oxide_components.cluster.scheduling.forecast import Forecast
+from oxide_components.cluster.scheduling.refusals import wait_for_removal
 from oxide_components.common.facts.naming import node_name
 from oxide_components.common.process.progress import (
     comes_true,
@@ -42,14 +43,13 @@ RESET_TIMEOUT = 180.0
 class RemovedNode(ClusterNode):
     """All Talos requests go through the control planes that stay."""
 
-    def __init__(
-        self, talosctl: Talosctl, api: KubernetesApi, props: NodeInputs, change: Change
-    ) -> None:
-        super().__init__(api, props, props.node_name)
+    def __init__(self, talosctl: Talosctl, props: NodeInputs, forecast: Forecast) -> None:
+        super().__init__(forecast.api, props, props.node_name)
         self._talosctl = talosctl
         self._props = props
-        self._change = change
-        self._staying = [node for node in props.control_planes if node.name not in change.leaving]
+        self._forecast = forecast
+        leaving = forecast.change.leaving
+        self._staying = [node for node in props.control_planes if node.name not in leaving]
         endpoint = next((node for node in props.control_planes if node.name == self.name), None)
         self._etcd = Membership(talosctl, endpoint, self._staying, self.urn) if endpoint else None
         self._address = props.private_address
@@ -87,8 +87,8 @@ class RemovedNode(ClusterNode):
             self._is_alive or self.api.last_report(self.name) not in (None, last_report)
         )
         # Check again: other nodes may have failed since the first check.
-        placement = wait_for_removal(self.api, [self.name], self._change, self.urn)
-        self._is_drained = self.drain_for_good(placement, self._change) if has_pods else False
+        removal = wait_for_removal(self._forecast, [self.name], self.urn)
+        self._is_drained = has_pods and self.drain_for_good(self._forecast, removal)
 
     def remove(self) -> None:
         """Remove the node from etcd, wipe its disk, power it off and delete its Node object."""

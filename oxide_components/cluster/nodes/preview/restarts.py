@@ -5,15 +5,18 @@ from collections.abc import Callable, Collection
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.scheduling import Pod
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.nodes.inputs import ChangeInputs, NodeInputs
 from oxide_components.cluster.nodes.servers import Servers
-from oxide_components.cluster.nodes.staying import are_staying_known, staying_nodes
+from oxide_components.cluster.nodes.staying import previewed_forecast
 from oxide_components.cluster.nodes.user_conditions import warn_of_conditions
 from oxide_components.cluster.nodes.view import NodeView
 from oxide_components.cluster.run_data.caches import Outages, Reported
 from oxide_components.cluster.run_data.handovers import Handovers, PreviewedHealth
-from oxide_components.cluster.scheduling.forecast import Answer, Change, LeftBehindError, placement
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.destinations import Answer
+from oxide_components.cluster.scheduling.forecast import Restart
+from oxide_components.cluster.scheduling.refusals import LeftBehindError
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
@@ -73,30 +76,28 @@ def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode],
     }
 
 
-def preview_restart(node: NodeInputs, config: str, stays: Callable[[Pod], bool]) -> None:
+def preview_restart(node: NodeInputs, config: str, stays: Callable[[Pod], bool]) -> Restart | None:
     """
     Warn of pods that fit only on nodes that are unavailable now.
 
     Raise if a user has skipped or cordoned these nodes, because no update returns them to service.
-    Also raise if a pod would move away from its data, unless it `stays`.
+    Also raise if a pod would move away from its data, unless it `stays`. Return None if the cluster
+    does not answer.
     """
     outages = Outages.of(node)
     if not (node.kubeconfig and is_known(node.kubeconfig)) or outages.is_kubernetes_silent:
-        return
-    # An empty list can only cost the preview a warning. The update lists the servers, or fails.
-    staying = staying_nodes(node) if are_staying_known(node) else ()
+        return None
     try:
         api = KubernetesApi(node.kubeconfig, QUICK_API_TIMEOUT)
-        change = Change(staying=staying, config_of=lambda _: config)
-        pod_placement = placement(api, [node.node_name], change, comes_back=True, is_forecast=True)
+        restart = previewed_forecast(api, node, config).restart(node.node_name)
         warn_of_conditions(api, node)
-        reason = pod_placement.not_now_reason()
+        reason = advice.unavailable_reason(restart)
         others = {other.name: other for other in api.list_nodes()} if reason else {}
     except OxideError:
         # Skip the check. The update repeats it before it cordons the node.
         outages.is_kubernetes_silent = True
-        return
-    if separation := pod_placement.separation_reason(stays):
+        return None
+    if separation := advice.separation_reason(restart, stays):
         raise LeftBehindError(separation)
     withheld = {*node.skip_nodes}
     withheld |= {
@@ -104,9 +105,10 @@ def preview_restart(node: NodeInputs, config: str, stays: Callable[[Pod], bool])
         for name, other in others.items()
         if other.is_cordoned and not other.has_cordon_annotation
     }
-    pods = pod_placement.pods(Answer.NOT_NOW)
-    if any(pod.blocked_by.keys() <= withheld for pod in pods):
+    blockers = [move.verdict.blocked_by.keys() for move in restart.moves_with(Answer.NOT_NOW)]
+    if any(names <= withheld for names in blockers):
         raise OxideError(f"{node.node_name} cannot be drained. {reason}")
     returning = {name for name, other in others.items() if other.is_cordoned_by_oxide}
-    if any(returning.isdisjoint(pod.blocked_by) for pod in pods):
+    if any(map(returning.isdisjoint, blockers)):
         log_warning(node.urn, f"The drain of {node.node_name} will wait. {reason}")
+    return restart

@@ -15,11 +15,11 @@ from typing import Final
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.scheduling import Pod
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.services import list_services
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.run_data.cluster_data import ClusterData
-from oxide_components.cluster.scheduling.forecast import Placement
+from oxide_components.cluster.scheduling.forecast import Drain
 from oxide_components.common.process.progress import WaitTimeoutError, log_warning, wait_until
 
 from .pods import ServicePods
@@ -52,11 +52,11 @@ class TrafficHandover:
         self._name = name
         self._drains = _Drains.of(cluster)
         self._deadline = time.monotonic() + TAKEOVER_TIMEOUT
-        self.pods = ServicePods(api, [], [], Placement())
+        self.pods = ServicePods(api, [], [], Drain())
         self._serving_nodes: set[str] = set()
         self._targets: Targets | None = None
 
-    def await_takeover(self, stays: Callable[[Pod], bool], placement: Placement) -> None:
+    def await_takeover(self, stays: Callable[[Pod], bool], drain: Drain) -> None:
         """Wait until other nodes serve. `stays` selects the pods that the drain does not evict."""
         try:
             node = self._api.node(self._name)
@@ -66,7 +66,7 @@ class TrafficHandover:
             if node.is_balancer_target:
                 self._targets = Targets(self._api, self._cluster, node, services)
             leaving = pods_to_move(self._api, self._name, comes_back=True, stays=stays)
-            self.pods = ServicePods(self._api, services, leaving, placement)
+            self.pods = ServicePods(self._api, services, leaving, drain)
             awaited = f"other nodes to take over from {self._name}"
             self._wait(awaited, TAKEOVER_TIMEOUT, self._hand_over)
         except ApiUnavailableError as error:

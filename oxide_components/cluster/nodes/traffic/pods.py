@@ -2,20 +2,26 @@
 
 import time
 from collections.abc import Collection, Iterable, Sequence
+from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.drain import evict_pod, uid_of
-from oxide_components.clients.kubernetes.objects import claims_of, qualified_name
+from oxide_components.clients.kubernetes.drain import evict_pod
 from oxide_components.clients.kubernetes.pod_status import PodStatus
-from oxide_components.clients.kubernetes.scheduling import Pod
-from oxide_components.clients.kubernetes.services import Service, is_coming, is_serving, node_of
-from oxide_components.cluster.scheduling.forecast import Placement
+from oxide_components.clients.kubernetes.pods import Pod
+from oxide_components.clients.kubernetes.services import Service
+from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim
+from oxide_components.cluster.scheduling.forecast import Drain
 from oxide_components.errors import listed
 
 _RETRY_TIME: Final = 60.0
 """Seconds in which the kubelet tries several times to pull an image or start a container."""
+
+_LONGEST_START: Final = timedelta(minutes=2)
+
+_LONGEST_PENDING: Final = timedelta(minutes=15)
+"""Covers a pod that stays Pending until a rebooted node is back."""
 
 
 class ServicePods:
@@ -26,12 +32,12 @@ class ServicePods:
         api: KubernetesApi,
         services: list[Service],
         leaving: Sequence[Pod],
-        placement: Placement,
+        drain: Drain,
     ) -> None:
         self._api = api
         self._services = [service for service in services if any(map(service.selects, leaving))]
-        self._leaving = {uid_of(pod): pod for pod in leaving}
-        self._fits_no_peer = placement.has_no_other_node
+        self._leaving = {pod.uid: pod for pod in leaving}
+        self._fits_no_peer = drain.has_no_other_node
         self._exposed: dict[Service, list[Pod]] = {}
         self._awaited: set[Service] = set()
         self._first_failures: dict[str, float] = {}
@@ -43,18 +49,18 @@ class ServicePods:
         self._exposed = self._exposed_among(self._replicated, nodes)
         self._awaited &= self._exposed.keys()
         # A pod that is not Ready can use up a PDB, or become Ready here during the wait.
-        self._evict_spare([pod for pod in self._leaving.values() if not is_serving(pod)])
+        self._evict_spare([pod for pod in self._leaving.values() if not pod.is_ready])
         for service, pods in self._exposed.items():
             if _share_a_disk(self._api, pods):
                 continue
             is_held = self._evict_spare(pods)
             has_spare = is_held or any(map(service.selects, self.evicted))
-            others = [pod for pod in pods if uid_of(pod) not in self._leaving]
+            others = [pod for pod in pods if pod.uid not in self._leaving]
             is_complete = not is_held and len(pods) >= self._replicated[service]
             failing = [pod for pod in others if self._keeps_failing(pod)]
             if is_complete and others and failing == others:
                 self._awaited.discard(service)
-            elif has_spare or any(is_coming(pod, self._api.now()) for pod in others):
+            elif has_spare or any(_is_coming(pod, self._api.now()) for pod in others):
                 self._awaited.add(service)
         return _no_successor_reason(self._awaited)
 
@@ -72,23 +78,23 @@ class ServicePods:
             # The pods of other `Local` Services get requests until the exclusion.
             may_go = is_last or not any(service.selects(pod) for service in local)
             if may_go and not self._evict(pod) and is_last:
-                held.append(qualified_name(pod))
+                held.append(pod.qualified_name)
         return f"pod {listed(held)} keeps the node in all load balancers" if held else None
 
     @cached_property
     def _replicated(self) -> dict[Service, int]:
         """Count once: after an eviction, a Service for a primary can briefly have two pods."""
-        counts = {service: len(service.pods(self._api)) for service in self._services}
+        counts = {service: len(replicas_of(self._api, service)) for service in self._services}
         return {service: count for service, count in counts.items() if count > 1}
 
     def _keeps_failing(self, pod: Pod) -> bool:
-        """The replacement of a pod that is leaving may work."""
+        """The redrain of a pod that is leaving may work."""
         status = PodStatus(pod, self._api.now())
-        is_leaving = status.is_terminating or uid_of(pod) in map(uid_of, self.evicted)
+        is_leaving = status.is_terminating or any(pod.uid == other.uid for other in self.evicted)
         if is_leaving or not status.is_failing:
             return False
         now = time.monotonic()
-        first_failure = self._first_failures.setdefault(uid_of(pod), now)
+        first_failure = self._first_failures.setdefault(pod.uid, now)
         return status.keeps_crashing or now - first_failure >= _RETRY_TIME
 
     def _exposed_among(
@@ -96,9 +102,9 @@ class ServicePods:
     ) -> dict[Service, list[Pod]]:
         exposed = {}
         for service in services:
-            pods = service.pods(self._api)
-            serving = [pod for pod in pods if is_serving(pod)]
-            staying = [node_of(pod) for pod in serving if uid_of(pod) not in self._leaving]
+            pods = replicas_of(self._api, service)
+            serving = [pod for pod in pods if pod.is_ready]
+            staying = [pod.node_name for pod in serving if pod.uid not in self._leaving]
             if len(staying) < len(serving) and set(staying).isdisjoint(nodes):
                 exposed[service] = pods
         return exposed
@@ -113,15 +119,32 @@ class ServicePods:
         return is_held
 
     def _is_spare(self, pod: Pod) -> bool:
-        if uid_of(pod) not in self._leaving or self._fits_no_peer(pod):
+        if pod.uid not in self._leaving or self._fits_no_peer(pod):
             return False
-        serving = (set(map(uid_of, filter(is_serving, pods))) for pods in self._exposed.values())
-        return all(uids & self._leaving.keys() != {uid_of(pod)} for uids in serving)
+        serving = ({pod.uid for pod in pods if pod.is_ready} for pods in self._exposed.values())
+        return all(uids & self._leaving.keys() != {pod.uid} for uids in serving)
 
     def _evict(self, pod: Pod) -> bool:
         if is_accepted := evict_pod(self._api, pod) is None:
-            self.evicted.append(self._leaving.pop(uid_of(pod)))
+            self.evicted.append(self._leaving.pop(pod.uid))
         return is_accepted
+
+
+def replicas_of(api: KubernetesApi, service: Service) -> list[Pod]:
+    """Return one pod for each replica, also a Pending one, which the EndpointSlices omit."""
+    labels = ",".join(f"{key}={value}" for key, value in service.selector.items())
+    return [
+        pod
+        for pod in api.all(Pod, service.namespace, labels=labels)
+        # A StatefulSet, and an operator that reuses names, waits until the old pod is gone.
+        if not (pod.is_finished or (pod.is_terminating and pod.has_owner("ReplicaSet")))
+    ]
+
+
+def _is_coming(pod: Pod, now: datetime) -> bool:
+    """Return whether the replica is Ready, terminating or starting, and not long broken."""
+    limit = _LONGEST_PENDING if pod.phase == "Pending" else _LONGEST_START
+    return pod.is_ready or pod.is_terminating or now - pod.readiness_changed_at < limit
 
 
 def _no_successor_reason(services: Iterable[Service]) -> str | None:
@@ -131,8 +154,9 @@ def _no_successor_reason(services: Iterable[Service]) -> str | None:
 
 def _share_a_disk(api: KubernetesApi, pods: Sequence[Pod]) -> bool:
     """Return whether the pods can only move together, because one node mounts their PVC."""
-    for namespace, name in set.intersection(*map(claims_of, pods)):
-        claim = api.call("GET", f"/api/v1/namespaces/{namespace}/persistentvolumeclaims/{name}")
-        if claim and not any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
+    for shared in set.intersection(*(pod.claims for pod in pods)):
+        namespace, name = shared.split("/")
+        claim = api.get(PersistentVolumeClaim, name, namespace)
+        if claim and not any(mode.endswith("Many") for mode in claim.access_modes):
             return True
     return False

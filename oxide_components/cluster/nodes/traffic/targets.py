@@ -11,13 +11,15 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.objects import KubeNode
-from oxide_components.clients.kubernetes.services import Service, is_serving, node_of
+from oxide_components.clients.kubernetes.services import Service
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.run_data.cluster_data import ClusterData
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME, SERVICE_LABEL
 from oxide_components.common.process.progress import log_warning
 from oxide_components.errors import OxideError, listed
+
+from .pods import replicas_of
 
 _NODE_SELECTOR: Final = "load-balancer.hetzner.cloud/node-selector"
 
@@ -92,7 +94,7 @@ class Targets:
             candidates = [peer for peer in candidates if peer.name in selected]
         if service.is_local:
             # A target stays healthy for a while after its last pod has gone.
-            ready = {node_of(pod) for pod in service.pods(self._api) if is_serving(pod)}
+            ready = {pod.node_name for pod in replicas_of(self._api, service) if pod.is_ready}
             candidates = [peer for peer in candidates if peer.name in ready]
         served = {port for peer in candidates for port in healthy_ports.get(peer.provider_id, ())}
         return bool(candidates) and not own_ports <= served

@@ -5,7 +5,8 @@ from typing import Any
 import pytest
 
 from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
-from oxide_components.clients.kubernetes.drain import VOLUME_TIMEOUT, drain, is_evictable
+from oxide_components.clients.kubernetes.drain import VOLUME_TIMEOUT, drain
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
 from tests.support.fakes.clock import Clock
@@ -128,7 +129,7 @@ def test_a_pod_without_an_owner_is_evicted() -> None:
     pod = _pod("lonely")
     del pod["metadata"]["ownerReferences"]
 
-    assert is_evictable(pod)
+    assert Pod(pod).is_evictable
 
 
 def test_a_bare_pod_is_not_evicted_for_a_reboot() -> None:

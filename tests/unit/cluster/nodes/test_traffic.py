@@ -11,7 +11,7 @@ from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
-from oxide_components.cluster.scheduling.forecast import Placement, placement
+from oxide_components.cluster.scheduling.forecast import Drain, Forecast
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from tests.support.fakes.kubernetes.served_cluster import CHECK_SECONDS, ServedCluster, readiness
@@ -52,8 +52,8 @@ def _drain(cluster, names="1", *, is_down=False, **settings):
     """Return the seconds that the drains take."""
     start = cluster.clock.now
     for node in _cordon(cluster, names, **settings):
-        pod_placement = placement(node.api, [node.name], comes_back=True)
-        node.drain(pod_placement, comes_back=True, is_down=is_down)
+        restart = Forecast(node.api).restart(node.name)
+        node.drain(restart, is_down=is_down)
     return cluster.clock.now - start
 
 
@@ -99,7 +99,7 @@ def test_no_request_fails_wherever_the_replicas_run(new_site, policy, drained, r
 def test_two_parallel_drains_do_not_rely_on_each_other(new_site, state):
     cluster, web = new_site("123", pods="12", policy="", states=(state,))
     first, second = _cordon(cluster, "12")
-    TrafficHandover(first.api, first.cluster, "1").await_takeover(lambda _pod: False, Placement())
+    TrafficHandover(first.api, first.cluster, "1").await_takeover(lambda _pod: False, Drain())
     cluster.clock.after(5, lambda: first.api.evict("default", "web-1"))
 
     second.drain()

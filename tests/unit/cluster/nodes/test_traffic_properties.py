@@ -13,7 +13,7 @@ import pytest
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.scheduling.forecast import placement
+from oxide_components.cluster.scheduling.forecast import Forecast
 from tests.support.fakes.kubernetes.served_cluster import ServedCluster, readiness
 from tests.support.fakes.kubernetes.workload import BROKEN, CRASHING, READY, STARTING, Workload
 from tests.support.soak import SEED, SOAK
@@ -108,9 +108,9 @@ def _drain(cluster, node, *, has_handover):
     start = cluster.clock.now
     cluster.warnings = []
     node.cordon()
-    pod_placement = placement(node.api, [node.name], comes_back=True)
+    restart = Forecast(node.api).restart(node.name)
     try:
-        node.drain(pod_placement, comes_back=True, is_down=not has_handover)
+        node.drain(restart, is_down=not has_handover)
         has_succeeded = True
     except DrainTimeoutError:
         has_succeeded = False

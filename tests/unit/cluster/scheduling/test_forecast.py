@@ -7,13 +7,18 @@ import pytest
 from oxide_components.clients.kubernetes.scheduling import Place
 from oxide_components.cluster.autoscaling.expected_node import ExpectedNode
 from oxide_components.cluster.autoscaling.pending_pods import unschedulable_reason
-from oxide_components.cluster.scheduling import forecast as rescheduling
-from oxide_components.cluster.scheduling.forecast import (
-    Answer,
-    Change,
+from oxide_components.cluster.scheduling.advice import (
+    erasure_reason,
+    homeless_reason,
+    unavailable_reason,
+)
+from oxide_components.cluster.scheduling.destinations import Answer
+from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Change, Forecast, Removal
+from oxide_components.cluster.scheduling.refusals import (
+    PLACE_TIMEOUT,
     LeftBehindError,
-    Placement,
-    placement,
+    refuse_left_behind,
+    removal_refusal,
 )
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.facts.nodes import PlannedNode
@@ -30,13 +35,17 @@ from tests.support.fakes.kubernetes.scheduling import (
 )
 
 
-def _after_removal(api: Api, *coming: Place) -> Placement:
-    return placement(api, [OLD], Change(coming=coming))
+def _after_removal(api: Api, *coming: Place) -> Removal:
+    return Forecast(api, Change(coming=coming)).removal([OLD])
 
 
-def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False) -> Answer:
-    (verdict,) = placement(api, [OLD], change, comes_back=comes_back).verdicts
-    return verdict.answer
+def _answer(api: Api, change: Change = NO_CHANGE) -> Answer:
+    (move,) = Forecast(api, change).removal([OLD]).moves
+    return move.verdict.answer
+
+
+def _refusal(removal: Removal) -> str | None:
+    return erasure_reason(removal) or homeless_reason(removal)
 
 
 @pytest.mark.parametrize(
@@ -54,7 +63,7 @@ def _answer(api: Api, change: Change | None = None, *, comes_back: bool = False)
 def test_a_volume_binds_its_pod_to_a_location(others: list[Any], needs: str | None) -> None:
     forecast = _after_removal(Api([pod_object(claim="data")], others))
 
-    reason = forecast.never_reason()
+    reason = _refusal(forecast)
 
     assert bool(reason) is bool(needs)
     if reason:
@@ -87,10 +96,10 @@ def test_an_unhealthy_node_blocks_a_pod_for_now_and_a_users_taint_for_good(
     other: dict[str, Any], answer: Answer, problem: str, comes_back: bool
 ) -> None:
     api = Api([pod_object()], [node_object("demo-cp-1", "nbg1", "cp"), other])
-    forecast = placement(api, [OLD], comes_back=comes_back)
+    forecast = Forecast(api).restart(OLD) if comes_back else Forecast(api).removal([OLD])
 
-    assert [verdict.answer for verdict in forecast.verdicts] == [answer]
-    assert problem in (forecast.not_now_reason() or "")
+    assert [move.verdict.answer for move in forecast.moves] == [answer]
+    assert problem in (unavailable_reason(forecast) or "")
     assert forecast.staying == ["shop/db-0"] * (answer is Answer.NEVER)
 
 
@@ -128,26 +137,26 @@ def test_a_node_that_is_removed_too_accepts_no_pods() -> None:
 
 def test_a_worker_without_a_node_object_counts_as_temporarily_unavailable() -> None:
     missing = PlannedNode(name="demo-worker-1", role="worker", pool="worker", index=1)
-    forecast = placement(Api([pod_object()], []), [OLD], Change(staying=[missing]))
+    forecast = Forecast(Api([pod_object()], []), Change(staying=[missing])).removal([OLD])
 
-    assert "demo-worker-1 is not in the cluster" in str(forecast.not_now_reason())
+    assert "demo-worker-1 is not in the cluster" in str(unavailable_reason(forecast))
 
 
 def test_the_last_workers_can_be_removed_unless_only_tainted_workers_remain() -> None:
     """Control planes become schedulable only in a cluster without fixed workers."""
     control_plane = node_object("demo-cp-1", "nbg1", "cp", **{"oxide/pool": "cp"})
 
-    assert _after_removal(Api([pod_object()], [control_plane])).never_reason() is None
-    reason = _after_removal(Api([pod_object()], [control_plane, _other("gpu")])).never_reason()
+    assert _refusal(_after_removal(Api([pod_object()], [control_plane]))) is None
+    reason = _refusal(_after_removal(Api([pod_object()], [control_plane, _other("gpu")])))
     assert "pod shop/db-0 (every other node has a taint" in str(reason)
 
 
 def test_a_broken_node_can_restart_while_the_others_are_broken_too() -> None:
     api = Api([pod_object()], [_other(ready="Unknown")])
     api.answers["/api/v1/nodes"][0]["status"]["conditions"][0]["status"] = "False"
-    restart = placement(api, [OLD], comes_back=True)
+    restart = Forecast(api).restart(OLD)
 
-    assert (restart.not_now_reason(), restart.staying) == (None, ["shop/db-0"])
+    assert (unavailable_reason(restart), restart.staying) == (None, ["shop/db-0"])
     assert _answer(api) is Answer.NOT_NOW
 
 
@@ -182,17 +191,20 @@ def test_selectors_bind_pods_as_the_scheduler_reads_them(
 ) -> None:
     other = node_object("demo-worker-1", pool="web")
 
-    assert bool(_after_removal(Api([pod_object(**spec)], [other])).pods(Answer.NEVER)) is is_bound
+    assert (
+        bool(_after_removal(Api([pod_object(**spec)], [other])).moves_with(Answer.NEVER))
+        is is_bound
+    )
 
 
 def test_a_single_node_must_satisfy_all_constraints_of_a_pod() -> None:
     pod = pod_object(claim="data", nodeSelector={"pool": "web"})
     near = node_object("demo-worker-1", "nbg1")
     far = node_object("demo-web-1", pool="web")
-    assert _after_removal(Api([pod], [near, far])).pods(Answer.NEVER)
+    assert _after_removal(Api([pod], [near, far])).moves_with(Answer.NEVER)
 
     near["metadata"]["labels"]["pool"] = "web"
-    assert not _after_removal(Api([pod], [near, far])).pods(Answer.NEVER)
+    assert not _after_removal(Api([pod], [near, far])).moves_with(Answer.NEVER)
 
 
 def test_a_node_without_the_csi_location_label_can_accept_a_volume() -> None:
@@ -200,7 +212,7 @@ def test_a_node_without_the_csi_location_label_can_accept_a_volume() -> None:
     new = node_object("demo-worker-1", "nbg1")
     del new["metadata"]["labels"][LOCATION]
 
-    assert not _after_removal(Api([pod_object(claim="data")], [new])).pods(Answer.NEVER)
+    assert not _after_removal(Api([pod_object(claim="data")], [new])).moves_with(Answer.NEVER)
 
 
 def test_a_node_of_a_removed_autoscaled_pool_accepts_no_pods() -> None:
@@ -210,8 +222,8 @@ def test_a_node_of_a_removed_autoscaled_pool_accepts_no_pods() -> None:
     )
     api.answers[f"/api/v1/pods?fieldSelector=spec.nodeName%3D{group}-7"] = []
 
-    assert not placement(api, [OLD]).pods(Answer.NEVER)
-    assert placement(api, [OLD], Change(ended_groups=[group])).pods(Answer.NEVER)
+    assert not Forecast(api).removal([OLD]).moves_with(Answer.NEVER)
+    assert Forecast(api, Change(ended_groups=[group])).removal([OLD]).moves_with(Answer.NEVER)
 
 
 @pytest.mark.parametrize(
@@ -225,7 +237,7 @@ def test_planned_nodes_are_matched_by_their_location(location: str, is_schedulab
     )
 
     assert (
-        bool(_after_removal(api, Place.planned(location, "db")).pods(Answer.NEVER))
+        bool(_after_removal(api, Place.planned(location, "db")).moves_with(Answer.NEVER))
         is not is_schedulable
     )
 
@@ -234,8 +246,12 @@ def test_an_empty_autoscaled_pool_can_accept_pods() -> None:
     api = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
 
-    assert _after_removal(api).pods(Answer.NEVER) == []
-    assert placement(api, [OLD], Change(ended_groups=["demo-burst-1a2b"])).pods(Answer.NEVER)
+    assert _after_removal(api).moves_with(Answer.NEVER) == []
+    assert (
+        Forecast(api, Change(ended_groups=["demo-burst-1a2b"]))
+        .removal([OLD])
+        .moves_with(Answer.NEVER)
+    )
 
 
 @pytest.mark.parametrize(
@@ -253,19 +269,17 @@ def test_the_fallback_groups_of_a_pool_share_its_change(change: Change) -> None:
         "--nodes=0:3:cpx32:nbg1:demo-burst-1a2b-cpx32",
     ]
 
-    assert not placement(api, [OLD]).pods(Answer.NEVER)
-    assert placement(api, [OLD], change).pods(Answer.NEVER)
+    assert not Forecast(api).removal([OLD]).moves_with(Answer.NEVER)
+    assert Forecast(api, change).removal([OLD]).moves_with(Answer.NEVER)
 
 
 def test_the_advised_drain_has_force_if_a_pod_has_no_controller() -> None:
     bare_pod = pod_object("lone")
     del bare_pod["metadata"]["ownerReferences"]
 
-    assert (
+    assert _refusal(
         _after_removal(Api([pod_object(claim="data"), bare_pod], [node_object("demo-worker-1")]))
-        .never_reason()
-        .endswith(" --force`")
-    )
+    ).endswith(" --force`")
 
 
 def test_unused_pvcs_and_bare_pods_are_reported_but_block_nothing() -> None:
@@ -282,11 +296,8 @@ def test_unused_pvcs_and_bare_pods_are_reported_but_block_nothing() -> None:
         Api([bare_pod, terminating_pod], [node_object("demo-worker-1")], volumes)
     )
 
-    assert (forecast.verdicts, forecast.claims, forecast.lone_pods) == (
-        [],
-        ["shop/data"],
-        ["pod shop/debug"],
-    )
+    assert (forecast.moves, forecast.unattachable_claims) == ([], ["shop/data"])
+    assert [pod.name for pod in forecast.lone_pods] == ["debug"]
 
 
 @pytest.fixture
@@ -311,7 +322,7 @@ def test_the_check_waits_for_the_location_labels_of_a_new_node(clock: list[float
         return list(original_items(path))
 
     api.items = items
-    rescheduling.refuse_left_behind(api, [OLD], Change(), None)
+    refuse_left_behind(Forecast(api), [OLD], None)
     assert 20 < clock[0] < 30
 
 
@@ -323,8 +334,8 @@ def test_the_check_waits_for_a_not_ready_node_before_rejecting_the_removal(
     api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1"), dead])
     assert _answer(api) is Answer.NOT_NOW
     with pytest.raises(LeftBehindError):
-        rescheduling.refuse_left_behind(api, [OLD], Change(), None)
-    assert clock[0] == rescheduling.PLACE_TIMEOUT
+        refuse_left_behind(Forecast(api), [OLD], None)
+    assert clock[0] == PLACE_TIMEOUT
 
 
 def test_a_removal_is_rejected_without_waiting_if_all_locations_are_known(
@@ -332,12 +343,12 @@ def test_a_removal_is_rejected_without_waiting_if_all_locations_are_known(
 ) -> None:
     api: Any = Api([pod_object(claim="data")], [node_object("demo-worker-1")])
     with pytest.raises(LeftBehindError, match=r"No node could run pod shop/db-0 .*Nothing was"):
-        rescheduling.refuse_left_behind(api, [OLD], Change(), None)
+        refuse_left_behind(Forecast(api), [OLD], None)
     assert clock == [0]
 
     api.timeouts_left = 10**6
     with pytest.raises(UntouchedError, match="Cannot check with the Kubernetes API whether"):
-        rescheduling.refuse_left_behind(api, [OLD], Change(), None)
+        refuse_left_behind(Forecast(api), [OLD], None)
 
 
 def _local(claim: str, key: str = "kubernetes.io/hostname", *values: str, **spec: Any) -> Any:
@@ -363,41 +374,98 @@ def test_a_local_volume_blocks_the_removal_until_its_pvc_is_deleted(
 ) -> None:
     api = Api(pods, [_other()], [volume])
     api.groups = ["--nodes=0:3:cx33:nbg1:demo-burst-1a2b"]
-    reason = str(_after_removal(api, Place.planned("nbg1", "db")).never_reason())
+    reason = str(_refusal(_after_removal(api, Place.planned("nbg1", "db"))))
 
     assert f"PVC shop/data would be erased: it is on the local disk of {OLD}" in reason
     assert "`kubectl -n shop delete pvc data`" in reason
-    assert not placement(api, [OLD], comes_back=True).erased
     assert (
-        _after_removal(Api([], [_other()], [{**volume, "status": {"phase": "Released"}}])).erased
+        _after_removal(
+            Api([], [_other()], [{**volume, "status": {"phase": "Released"}}])
+        ).local_data.claims
         == {}
     )
 
 
 def test_a_local_volume_blocks_the_removal_of_a_server_whose_node_object_is_deleted() -> None:
-    api = Api([], [_other()], [_local("data", local={})])
+    api = Api([], [_other()], [_local("data", local={"path": "/data"})])
     del api.answers["/api/v1/nodes"][0]
 
-    assert _after_removal(api).erased == {("shop", "data"): OLD}
+    assert _after_removal(api).local_data.claims == {"shop/data": OLD}
 
 
 def test_a_host_path_volume_without_affinity_is_where_its_pod_runs() -> None:
-    volume = _local("data", hostPath={}, nodeAffinity=None)
+    volume = _local("data", hostPath={"path": "/data"}, nodeAffinity=None)
 
-    assert _after_removal(Api([pod_object(claim="data")], [_other()], [volume])).erased
-    assert not _after_removal(Api([], [_other()], [volume])).erased
+    assert _after_removal(Api([pod_object(claim="data")], [_other()], [volume])).local_data.claims
+    assert not _after_removal(Api([], [_other()], [volume])).local_data.claims
 
 
 def test_volumes_that_are_elsewhere_replicated_or_ephemeral_block_nothing() -> None:
     volumes = [
         volume_object("at-hetzner"),
-        _local("elsewhere", "kubernetes.io/hostname", "demo-worker-1", local={}),
+        _local("elsewhere", "kubernetes.io/hostname", "demo-worker-1", local={"path": "/data"}),
         _local("replicated", "linbit.com/hostname", OLD, "demo-worker-1"),
-        _local("db-0-scratch", local={}),
+        _local("db-0-scratch", local={"path": "/data"}),
     ]
     other = _other()
     other["metadata"]["labels"]["linbit.com/hostname"] = "demo-worker-1"
     pod = pod_object()
     pod["spec"]["volumes"] = [{"name": "scratch", "ephemeral": {}}]
 
-    assert _after_removal(Api([pod], [other], volumes)).never_reason() is None
+    assert _refusal(_after_removal(Api([pod], [other], volumes))) is None
+
+
+def test_the_refusal_names_the_order_for_a_pod_that_the_same_update_deletes() -> None:
+    api = Api([pod_object(nodeSelector={"pool": "db"})], [_other()])
+
+    assert "delete them in an earlier update" in str(_refusal(_after_removal(api)))
+
+
+@pytest.mark.parametrize(
+    ("pod", "other", "volumes"),
+    [
+        (pod_object(claim="data"), _other(), [_local("data", local={"path": "/data"})]),
+        (pod_object(nodeSelector={"pool": "db"}), _other(), []),
+        (pod_object(), _other(unschedulable=True), []),
+    ],
+    ids=["a local volume", "no other node", "no available node"],
+)
+def test_no_refusal_advises_the_drain_of_a_dead_node(pod, other, volumes) -> None:
+    """Without a kubelet, no pod ends, so `kubectl drain` would hang."""
+    api = Api([pod], [other], volumes)
+    api.answers["/api/v1/nodes"][0]["status"]["conditions"][0]["status"] = "Unknown"
+
+    reason = str(removal_refusal(api, _after_removal(api)))
+
+    assert f"`kubectl delete node {OLD}`" in reason
+    assert "kubectl drain" not in reason
+
+
+@pytest.mark.parametrize(
+    "spec",
+    [{"volumes": [{"hostPath": {"path": "/var/mnt/data"}}]}, {"nodeSelector": {"pool": "db"}}],
+)
+def test_the_pods_of_a_deleted_node_object_need_no_command(spec) -> None:
+    api = Api([pod_object(**spec)], [_other()], [])
+    del api.answers["/api/v1/nodes"][0]
+
+    reason = str(_refusal(_after_removal(api)))
+
+    assert "wait a minute" in reason
+    assert "kubectl" not in reason
+
+
+def test_the_advice_deletes_every_local_pvc() -> None:
+    volumes = [_local(f"data-{index}", local={"path": "/data"}) for index in range(7)]
+
+    assert str(_refusal(_after_removal(Api([], [_other()], volumes)))).count("delete pvc") == 7
+
+
+def test_pods_that_share_a_verdict_are_named_with_their_own_pvcs() -> None:
+    pods = [pod_object(f"db-{claim}", claim=claim) for claim in "ab"]
+    api = Api(pods, [node_object("demo-worker-1")], [*map(volume_object, "ab")])
+
+    reason = str(_refusal(_after_removal(api)))
+
+    assert "pod shop/db-a (PVC a needs" in reason
+    assert "pod shop/db-b (PVC b needs" in reason

@@ -1,5 +1,6 @@
 """A removal stops if its pods find no room on the other nodes, and only then. A node has 8 GiB."""
 
+import base64
 import json
 import re
 from types import SimpleNamespace
@@ -9,20 +10,21 @@ import pytest
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
 from oxide_components.clients.kubernetes.objects import UNSCHEDULABLE
 from oxide_components.clients.kubernetes.scheduling import HOST, Place
+from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs, NodeInputs
 from oxide_components.cluster.nodes.preview.announcement import Effect
-from oxide_components.cluster.nodes.room_watch import NoRoomError
 from oxide_components.cluster.nodes.smaller_type import refuse_smaller_type
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import (
+from oxide_components.cluster.scheduling.forecast import Change, Forecast
+from oxide_components.cluster.scheduling.refusals import (
     PLACE_TIMEOUT,
-    Change,
     LeftBehindError,
-    placement,
     refuse_left_behind,
     wait_for_removal,
 )
+from oxide_components.cluster.scheduling.room import passing_shortage
+from oxide_components.cluster.scheduling.room_watch import NoRoomError, warn_of_stranded_replicas
 from oxide_components.commands.plan.drains import drain_obstacles
 from oxide_components.commands.plan.node_steps import OMITTED, NodeStep
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
@@ -31,9 +33,9 @@ from oxide_components.common.facts.naming import (
     NODE_GROUP_LABEL,
     POOL_NODE_LABEL,
 )
-from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.facts.nodes import PlannedNode, WantedNode
 from tests.support.fakes.kubernetes.served_cluster import ServedCluster, readiness
-from tests.support.fakes.kubernetes.stored_objects import APPS
+from tests.support.fakes.kubernetes.stored_objects import APPS, NODES, SYSTEM
 from tests.support.fakes.kubernetes.workload import PODS, Workload
 
 WORKER = {POOL_NODE_LABEL: "worker"}
@@ -57,19 +59,22 @@ def new_cluster(monkeypatch):
 
 
 def _check(cluster, names="2", **change):
-    refuse_left_behind(cluster.api, names, Change(leaving=[*names], **change), None)
+    return refuse_left_behind(
+        Forecast(cluster.api, Change(leaving=[*names], **change)), names, None
+    )
 
 
 def _remove(cluster, names="2", drain_timeout=600, **change):
     """Check, cordon and drain, as a removal does."""
-    _check(cluster, names, **change)
-    change = Change(leaving=[*names], **change)
+    removal = _check(cluster, names, **change)
+    forecast = Forecast(cluster.api, Change(leaving=[*names], **change))
     inputs = DrainInputs(cluster_name="demo", drain_timeout=drain_timeout)
     nodes = [ClusterNode(cluster.api, inputs, name) for name in names]
     for node in nodes:
         node.cordon()
     for node in nodes:
-        node.drain_for_good(wait_for_removal(cluster.api, [node.name], change, None), change)
+        node.drain_for_good(forecast, wait_for_removal(forecast, [node.name], None))
+    return removal
 
 
 def _pods(cluster, app):
@@ -80,10 +85,26 @@ def _nodes(cluster, app):
     return sorted(replica.node for replica in cluster.controllers[app].replicas)
 
 
-def _autoscale(cluster, most):
+def _autoscale(cluster, most, taints=(), pool="burst"):
     containers = [{"command": [f"--nodes=0:{most}:cx33:nbg1:burst"]}]
-    spec = {"template": {"spec": {"containers": containers}}}
-    cluster.add(f"{APPS}/deployments", {"metadata": {"name": CLUSTER_AUTOSCALER}, "spec": spec})
+    volumes = [{"name": "config", "secret": {"secretName": CLUSTER_AUTOSCALER}}]
+    spec = {"template": {"spec": {"containers": containers, "volumes": volumes}}}
+    metadata = {"name": CLUSTER_AUTOSCALER}
+    cluster.add(f"{APPS}/deployments", {"metadata": metadata, "spec": spec})
+    file = {"nodeConfigs": {"burst": {"labels": {POOL_NODE_LABEL: pool}, "taints": taints}}}
+    data = {"cluster.json": base64.b64encode(json.dumps(file).encode()).decode()}
+    cluster.add(f"{SYSTEM}/secrets", {"metadata": metadata, "data": data})
+
+
+def _mount(cluster, app, count, driver=CSI_DRIVER):
+    """Let all pods of the app share this many PVCs."""
+    claims = [f"{app}-{index}" for index in range(count)]
+    for claim in claims:
+        spec = {"claimRef": {"namespace": "default", "name": claim}, "csi": {"driver": driver}}
+        volume = {"metadata": {"name": claim}, "spec": spec, "status": {"phase": "Bound"}}
+        cluster.add("/api/v1/persistentvolumes", volume)
+    for pod in _pods(cluster, app):
+        pod["spec"]["volumes"] = [{"persistentVolumeClaim": {"claimName": name}} for name in claims]
 
 
 def _at(cluster, second, action):
@@ -168,6 +189,99 @@ def test_an_autoscaled_pool_at_its_maximum_has_no_more_room(new_cluster):
 
     with pytest.raises(LeftBehindError, match="is free on 1, 3"):
         _check(cluster)
+
+
+def test_an_autoscaled_pool_whose_taint_rejects_the_pods_has_no_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    _autoscale(cluster, 2, [RESERVED])
+
+    with pytest.raises(LeftBehindError, match="requested by pod default/shop-1"):
+        _check(cluster)
+
+    for pod in _pods(cluster, "shop"):
+        pod["spec"]["tolerations"] = [RESERVED]
+    _check(cluster)
+
+
+def test_an_autoscaled_pool_that_the_pods_do_not_select_has_no_room(new_cluster):
+    cluster = new_cluster(FULL, SHOP)
+    for pod in _pods(cluster, "shop"):
+        pod["spec"]["nodeSelector"] = WORKER
+    _autoscale(cluster, 2)
+
+    with pytest.raises(LeftBehindError, match="requested by pod default/shop-1"):
+        _check(cluster)
+
+
+@pytest.mark.parametrize("data", [None, {}, {"cluster.json": "e30="}, {"cluster.json": "bm8="}])
+def test_an_autoscaled_pool_with_an_unreadable_config_may_have_room(new_cluster, data):
+    cluster = new_cluster(FULL, SHOP)
+    _autoscale(cluster, 2, [RESERVED])
+    path = f"{SYSTEM}/secrets/{CLUSTER_AUTOSCALER}"
+    cluster.objects[path]["data"] = data
+    if data is None:
+        del cluster.objects[path]
+
+    _check(cluster)
+
+
+def test_a_pod_does_not_wait_for_an_autoscaled_pool_that_rejects_it(new_cluster):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread"))
+    _autoscale(cluster, 2, [RESERVED])
+
+    with pytest.raises(NoRoomError, match=f"for {PLACE_TIMEOUT:.0f} s"):
+        _remove(cluster)
+
+
+def test_a_server_attaches_at_most_16_volumes(new_cluster):
+    cluster = new_cluster(Workload("full", "1"), Workload("a", "2"), Workload("b", "2"))
+    for app, count in {"full": 15, "a": 1, "b": 1}.items():
+        _mount(cluster, app, count)
+
+    with pytest.raises(LeftBehindError) as caught:
+        _check(cluster)
+
+    assert "pod default/a-1, default/b-1 need 2 Hetzner volumes" in str(caught.value)
+    assert "in total 1 more can be attached to 1" in str(caught.value)
+    assert "larger server type" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "count", "driver"),
+    [("2", 1, CSI_DRIVER), ("22", 1, CSI_DRIVER), ("2", 2, "nfs.csi.k8s.io")],
+    ids=["the sixteenth", "shared by two pods", "not Hetzner's"],
+)
+def test_volumes_within_the_limit_keep_no_node(new_cluster, nodes, count, driver):
+    cluster = new_cluster(Workload("full", "11"), Workload("db", nodes))
+    _mount(cluster, "full", 15)
+    _mount(cluster, "db", count, driver)
+
+    _check(cluster)
+
+
+def test_the_refusal_says_that_a_larger_type_comes_first(new_cluster):
+    with pytest.raises(LeftBehindError, match="larger server type in an earlier update"):
+        _check(new_cluster(FULL, SHOP))
+
+
+@pytest.mark.parametrize("taints", [[], [RESERVED]], ids=["full", "tainted"])
+@pytest.mark.parametrize("is_joined", [True, False])
+def test_the_last_workers_beside_a_joined_pool_name_the_control_planes(
+    new_cluster, taints, is_joined
+):
+    cluster = new_cluster(FULL, SHOP, nodes="123")
+    cluster.nodes["1"]["spec"]["taints"] = taints
+    cluster.nodes["3"]["metadata"]["labels"] = {POOL_NODE_LABEL: "cp"}
+    cluster.nodes["3"]["spec"]["taints"] = [{"key": CONTROL_PLANE, "effect": "NoSchedule"}]
+    staying = [PlannedNode(name="3", role="control-plane", pool="cp", index=1)]
+    staying += [PlannedNode(name="1", role="worker", pool="worker", index=1)] * (not is_joined)
+
+    with pytest.raises(LeftBehindError) as caught:
+        _check(cluster, staying=staying)
+
+    assert ("allowSchedulingOnControlPlanes" in str(caught.value)) == is_joined
+    cluster.nodes["3"]["spec"]["taints"] = []
+    _check(cluster, staying=staying)
 
 
 @pytest.mark.parametrize("kind", ["ReplicaSet", "StatefulSet"])
@@ -363,7 +477,7 @@ def test_a_pod_that_fits_elsewhere_need_not_tolerate_the_new_pool(new_cluster):
     cluster = new_cluster(FULL, shop, Workload("dns", "2", memory=1))
     later = [Place.planned("", "db", taints=[RESERVED])]
 
-    assert "shop-1" in placement(cluster.api, "2", Change(later=later)).delay_reason(cluster.api)
+    assert "default/shop-1" in passing_shortage(cluster.api, _check(cluster, later=later)).pods
     _remove(cluster, later=later)
 
     assert (_nodes(cluster, "dns"), _nodes(cluster, "shop")) == (["1"], ["", ""])
@@ -494,6 +608,49 @@ def test_a_replica_that_has_to_wait_for_the_end_of_the_update_stops_nothing(
 
     assert _nodes(cluster, "shop") == ["", "1"]
     assert cluster.clock.now < 5
+
+
+def _remove_a_spread_replica(cluster):
+    def hold_by_spread(*_):
+        for pod in cluster.named(PODS).values():
+            if not pod["spec"]["nodeName"]:
+                message = "1 node(s) didn't match pod topology spread constraints"
+                pod["status"]["conditions"][0]["message"] = message
+
+    cluster.before_request = hold_by_spread
+    removal = _remove(cluster)
+    cluster.api.delete_node("2")
+    cluster.nodes = cluster.named(NODES)
+    return removal
+
+
+def test_a_replica_that_stays_pending_after_the_deletion_is_named(new_cluster):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread"))
+
+    warn_of_stranded_replicas(cluster.api, _remove_a_spread_replica(cluster), None)
+
+    (warning,) = cluster.warnings
+    assert "no node accepts pod default/shop-3 (" in warning
+    assert "nodeTaintsPolicy: Honor" in warning
+
+
+def test_a_replica_that_the_deletion_releases_causes_no_warning(new_cluster):
+    shop = Workload("shop", "12", scheduling="spread")
+    cluster = new_cluster(shop)
+    removal = _remove_a_spread_replica(cluster)
+    _at(cluster, cluster.clock.now + 10, lambda: setattr(shop, "scheduling", ""))
+
+    warn_of_stranded_replicas(cluster.api, removal, None)
+
+    assert (_nodes(cluster, "shop"), cluster.warnings) == (["1", "1"], [])
+
+
+def test_a_finished_removal_does_not_fail_if_the_api_goes_down(new_cluster):
+    cluster = new_cluster(Workload("shop", "12", scheduling="spread"))
+    removal = _remove_a_spread_replica(cluster)
+    cluster.unreachable.update(cluster.api.servers)
+
+    warn_of_stranded_replicas(cluster.api, removal, None)
 
 
 def _halve_memory(cluster, *new_workers, taints=()):

@@ -9,7 +9,9 @@ import pytest
 from oxide_components.clients.kubernetes.scheduling import HOST, Place
 from oxide_components.cluster.nodes.steps import is_spared
 from oxide_components.cluster.nodes.view import Goal, NodeView, Power
-from oxide_components.cluster.scheduling.forecast import Change, placement
+from oxide_components.cluster.scheduling.advice import erasure_reason, separation_reason
+from oxide_components.cluster.scheduling.forecast import Change, Forecast, Removal
+from oxide_components.cluster.scheduling.refusals import removal_refusal
 from oxide_components.common.facts.nodes import WantedNode
 from tests.support.fakes.kubernetes.scheduling import (
     OLD,
@@ -69,8 +71,12 @@ def _api(*pods: dict[str, Any], volume: Any = None, nodes: tuple[str, ...] = (OT
     return api
 
 
-def _reason(api: Api, **change: Any) -> str | None:
-    return placement(api, [OLD], Change(**change), comes_back=True).separation_reason()
+def _reason(api: Api, config_of: Any = None, **change: Any) -> str | None:
+    return separation_reason(Forecast(api, Change(**change), config_of).restart(OLD))
+
+
+def _removal(api: Api) -> Removal:
+    return Forecast(api).removal([OLD])
 
 
 def _take_down(api: Api) -> None:
@@ -206,7 +212,7 @@ def test_a_new_taint_moves_only_the_pods_that_do_not_tolerate_it() -> None:
 @pytest.mark.parametrize("kind", ["local", "hostPath"])
 def test_a_path_that_matches_several_nodes_is_not_replicated(kind: str) -> None:
     api = _api(_pod(volumes=[CLAIM]), volume=_volume(**{kind: {"path": "/var/mnt/data"}}))
-    erasure = str(placement(api, [OLD]).never_reason())
+    erasure = str(erasure_reason(_removal(api)))
 
     assert "pod shop/db-0 (PVC shop/data)" in str(_reason(api))
     assert "PVC shop/data would be erased" in erasure
@@ -215,33 +221,33 @@ def test_a_path_that_matches_several_nodes_is_not_replicated(kind: str) -> None:
 
 
 def test_an_unused_path_may_be_on_any_node_that_matches() -> None:
-    removal = placement(_api(volume=_volume(local={"path": "/var/mnt/data"})), [OLD])
+    removal = _removal(_api(volume=_volume(local={"path": "/var/mnt/data"})))
 
-    assert "`kubectl -n shop delete pvc data`" in str(removal.never_reason())
+    assert "`kubectl -n shop delete pvc data`" in str(erasure_reason(removal))
 
 
 def test_a_path_in_use_elsewhere_keeps_only_a_node_that_is_down() -> None:
     pod = _pod(volumes=[CLAIM], nodeName=OTHER)
     api = _api(pod, volume=_volume(local={"path": "/var/mnt/data"}))
-    removal = placement(api, [OLD])
-    assert (removal.never_reason(), removal.maybe_local) == (None, ["shop/data"])
+    removal = _removal(api)
+    assert (erasure_reason(removal), removal.local_data.doubtful_claims) == (None, ["shop/data"])
 
     _take_down(api)
-    assert placement(api, [OLD]).erased == {("shop", "data"): OLD}
+    assert _removal(api).local_data.claims == {"shop/data": OLD}
 
 
 def test_replicated_storage_passes() -> None:
     api = _api(_pod(volumes=[CLAIM]), volume=_volume(csi={"driver": "driver.longhorn.io"}))
 
     assert _reason(api) is None
-    assert placement(api, [OLD]).never_reason() is None
+    assert removal_refusal(api, _removal(api)) is None
 
 
 def test_a_terminating_pod_keeps_only_a_node_that_is_down() -> None:
     pod = _pod()
     pod["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z"
     api = _api(pod)
-    assert placement(api, [OLD]).local_data == {}
+    assert _removal(api).local_data.volumes == {}
 
     _take_down(api)
-    assert str(placement(api, [OLD]).never_reason()).endswith(f"`kubectl delete node {OLD}`")
+    assert str(erasure_reason(_removal(api))).endswith(f"`kubectl delete node {OLD}`")

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster.scheduling.forecast import Change, Placement, placement
+from oxide_components.cluster.scheduling.advice import erasure_reason
+from oxide_components.cluster.scheduling.forecast import Forecast, Removal
 from tests.support.fakes.kubernetes.scheduling import (
     OLD,
     Api,
@@ -29,9 +30,9 @@ def _pod(path: str, owner: str = "Deployment") -> dict[str, Any]:
     return pod
 
 
-def _removal(pods: list[Any], config: str = "", volumes: tuple[Any, ...] = ()) -> Placement:
+def _removal(pods: list[Any], config: str = "", volumes: tuple[Any, ...] = ()) -> Removal:
     api = Api(pods, [node_object("demo-worker-1", "nbg1")], [*volumes])
-    return placement(api, [OLD], Change(config_of=lambda _: config))
+    return Forecast(api, config_of=lambda _: config).removal([OLD])
 
 
 @pytest.mark.parametrize(
@@ -46,7 +47,7 @@ def _removal(pods: list[Any], config: str = "", volumes: tuple[Any, ...] = ()) -
 )
 @pytest.mark.parametrize("path", ["/var/mnt/data", "/var/mnt/data/shop"])
 def test_a_host_path_in_a_user_volume_keeps_its_node(config: str, path: str) -> None:
-    reason = str(_removal([_pod(path)], config).never_reason())
+    reason = str(erasure_reason(_removal([_pod(path)], config)))
 
     assert f"hostPath {path} of pod shop/db-0 would be erased" in reason
     assert reason.endswith(f"run `kubectl drain {OLD} --ignore-daemonsets --delete-emptydir-data`")
@@ -58,9 +59,10 @@ def test_a_host_path_in_a_user_volume_keeps_its_node(config: str, path: str) -> 
     ids=["a collector's buffer", "a collector's logs", "not a user volume"],
 )
 def test_other_host_paths_block_nothing_and_need_no_config(pod: dict[str, Any]) -> None:
-    change = Change(config_of=lambda _: pytest.fail("the config was read"))
+    api = Api([pod], [node_object("other")], [])
+    forecast = Forecast(api, config_of=lambda _: pytest.fail("the config was read"))
 
-    assert placement(Api([pod], [node_object("other")], []), [OLD], change).never_reason() is None
+    assert forecast.removal([OLD]).local_data.volumes == {}
 
 
 @pytest.mark.parametrize("selector", [BY_ID, "!system_disk", "disk.dev_path == '/dev/sdb'"])
@@ -71,11 +73,5 @@ def test_a_user_volume_on_a_hetzner_volume_blocks_nothing(selector: str) -> None
     volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"] = on_node
     pods = [_pod("/var/mnt/data")]
 
-    assert len(_removal(pods, "", (volume,)).local_data) == 2
-    assert _removal(pods, _user_volume(selector), (volume,)).never_reason() is None
-
-
-def test_a_restart_erases_no_host_path() -> None:
-    api = Api([_pod("/var/mnt/data")], [node_object("other")], [])
-
-    assert placement(api, [OLD], comes_back=True).local_data == {}
+    assert len(_removal(pods, "", (volume,)).local_data.volumes) == 2
+    assert _removal(pods, _user_volume(selector), (volume,)).local_data.volumes == {}

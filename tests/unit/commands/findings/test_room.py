@@ -1,4 +1,4 @@
-"""`oxide diagnose` reports the pods that no node has room for."""
+"""`oxide diagnose` reports the pods that the scheduler rejects."""
 
 import pytest
 
@@ -6,7 +6,7 @@ FULL = "0/5 nodes are available: 2 Insufficient memory"
 
 
 def _add_pod(demo, name, reason=None, kind="ReplicaSet"):
-    owners = [{"kind": kind, "uid": "shop", "controller": True}]
+    owners = [{"kind": kind, "uid": "shop", "controller": True}] if kind else []
     node = "" if reason else "demo-worker-1"
     demo.kubernetes.add_pod("default", name, node, ownerReferences=owners)
     if reason:
@@ -21,7 +21,9 @@ def test_an_application_without_room_for_any_pod_is_one_problem(demo):
 
     findings = demo.findings()
 
-    assert findings["pod default/shop-1"].startswith("problem: no node has room")
+    assert findings["pod default/shop-1"].startswith(
+        "problem: no node accepts it or default/shop-2"
+    )
     assert FULL in findings["pod default/shop-1"]
     assert "pod default/shop-2" not in findings
 
@@ -37,7 +39,46 @@ def test_a_pod_that_may_wait_for_room_is_a_warning(demo, excuse):
     assert demo.findings()["pod default/shop-1"].startswith("warning: ")
 
 
-def test_a_pod_that_is_pending_for_another_reason_is_not_reported(demo):
+@pytest.mark.parametrize(
+    "reason",
+    [
+        "1 node(s) exceed max volume count",
+        "2 node(s) didn't match pod topology spread constraints",
+        "2 node(s) didn't match Pod's node affinity/selector",
+        'persistentvolumeclaim "data" not found',
+    ],
+)
+def test_every_reason_of_the_scheduler_is_reported(demo, reason):
+    _add_pod(demo, "db-0", f"0/5 nodes are available: {reason}", "StatefulSet")
+
+    finding = demo.findings()["pod default/db-0"]
+
+    assert finding.startswith("problem: ")
+    assert reason in finding
+    assert ("nodeTaintsPolicy" in finding) == ("spread" in reason)
+
+
+def test_replicas_with_different_reasons_are_reported_separately(demo):
+    _add_pod(demo, "db-0", FULL)
+    _add_pod(demo, "db-1", "0/5 nodes are available: 1 node(s) exceed max volume count")
+
+    assert {"pod default/db-0", "pod default/db-1"} <= demo.findings().keys()
+
+
+def test_a_pod_without_a_controller_is_a_warning(demo):
+    _add_pod(demo, "debug", FULL, kind="")
+
+    assert demo.findings()["pod default/debug"].startswith("warning: ")
+
+
+def test_a_placeholder_for_spare_room_is_not_reported(demo):
+    _add_pod(demo, "spare", FULL)
+    demo.kubernetes.named("/api/v1/pods")["spare"]["spec"]["priority"] = -10
+
+    assert "pod default/spare" not in demo.findings()
+
+
+def test_a_pod_that_waits_for_its_volume_is_not_reported(demo):
     _add_pod(demo, "shop-1", "0/5 nodes are available: pod has unbound PersistentVolumeClaims")
 
     assert "pod default/shop-1" not in demo.findings()

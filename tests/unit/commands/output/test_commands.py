@@ -10,8 +10,11 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
+from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.cluster.nodes.replacement import Loss
-from oxide_components.cluster.scheduling.forecast import Placement
+from oxide_components.cluster.scheduling.advice import erasure_reason
+from oxide_components.cluster.scheduling.forecast import Removal
+from oxide_components.cluster.storage.local_data import LocalData
 from oxide_components.commands import dispatch
 from oxide_components.commands.__main__ import main
 from oxide_components.commands.replace import command as replace_command
@@ -169,8 +172,9 @@ def test_the_same_word_is_readable_as_a_name_and_masked_as_a_value(demo, monkeyp
     _set_secrets(demo, "bookshop", "demo", SECRET_FORMS["a URL"].format("admin"))
     budget = {"metadata": {"name": "admin", "namespace": "bookshop"}, "status": {"expectedPods": 1}}
     demo.kubernetes.add("/apis/policy/v1/poddisruptionbudgets", budget)
-    claims = [("bookshop", "data-orders-postgresql-0"), ("bookshop", "admin")]
-    refusal = Placement(erased=dict.fromkeys(claims, "demo-worker-1")).erased_reason()
+    claims = dict.fromkeys(["bookshop/data-orders-postgresql-0", "bookshop/admin"], "demo-worker-1")
+    nodes = {"demo-worker-1": KubeNode(demo.kubernetes.named("/api/v1/nodes")["demo-worker-1"])}
+    refusal = erasure_reason(Removal(nodes=nodes, local_data=LocalData(claims=claims)))
     _record_error(demo, f"{refusal}. Rejected bookshop, admin, demo")
 
     _, text = demo.run(*command.split(), "--stack=bookshop")

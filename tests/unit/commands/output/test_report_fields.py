@@ -1,8 +1,11 @@
 """Reports bypass the output filter, so each field that quotes the cluster is masked by itself."""
 
+from dataclasses import replace
+
 import pytest
 
-from oxide_components.cluster.nodes.preview.announcement import Effect
+from oxide_components.cluster.nodes.preview.announcement import DrainFacts, Effect
+from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.cluster.state.preview import read
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.output import streams
@@ -60,8 +63,9 @@ def test_the_reason_for_a_blocked_eviction_is_masked(store):
 def test_the_node_selector_of_a_pod_that_cannot_move_is_masked(store):
     store.add(NODES, node_object("worker-1", tier="zqsecret"))
     store.add(PODS, pod_object(nodeName="worker-1", nodeSelector={"tier": "zqsecret"}))
+    facts = DrainFacts.of(Forecast(store.client()).restart("worker-1"))
 
-    (obstacle,) = drain_obstacles(store.client(), [REBOOT])
+    (obstacle,) = drain_obstacles(store.client(), [replace(REBOOT, drain=facts)])
 
     assert "[secret]" in obstacle
     assert "zq" not in obstacle

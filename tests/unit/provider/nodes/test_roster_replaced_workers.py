@@ -7,13 +7,12 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.capacity import Move
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.preview import removals
-from oxide_components.cluster.scheduling import forecast as rescheduling
-from oxide_components.cluster.scheduling.forecast import LeftBehindError
+from oxide_components.cluster.scheduling import refusals
+from oxide_components.cluster.scheduling.refusals import LeftBehindError
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import roster
 from oxide_components.provider.nodes.roster import RosterLifeCycle
@@ -109,7 +108,7 @@ def test_a_pool_that_moves_away_from_its_volumes_is_rejected_in_the_preview(
 def test_the_only_working_worker_is_not_removed(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, problem: str
 ) -> None:
-    monkeypatch.setattr(rescheduling, "PLACE_TIMEOUT", 0.0)
+    monkeypatch.setattr(refusals, "PLACE_TIMEOUT", 0.0)
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
     cluster.pdb_blocked = {"demo-worker-2"}
@@ -133,7 +132,7 @@ def test_the_only_working_worker_is_not_removed(
 def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rescheduling, "PLACE_TIMEOUT", 0.0)
+    monkeypatch.setattr(refusals, "PLACE_TIMEOUT", 0.0)
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
     cluster.pdb_blocked = {"demo-worker-2"}
@@ -148,7 +147,7 @@ def test_a_node_is_not_wiped_if_the_last_other_worker_fails_during_the_removal(
 def test_a_taint_that_kubernetes_is_about_to_remove_delays_a_scale_down_but_passes_its_preview(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, taint: str
 ) -> None:
-    monkeypatch.setattr(rescheduling, "PLACE_TIMEOUT", 0.0)
+    monkeypatch.setattr(refusals, "PLACE_TIMEOUT", 0.0)
     for name in ("demo-cp-1", "demo-cp-2", "demo-cp-3"):
         cluster.nodes[name]["spec"]["taints"] = [{"key": "cp", "effect": "NoSchedule"}]
     staying = cluster.nodes["demo-worker-1"]["spec"]
@@ -168,19 +167,32 @@ def test_a_taint_that_kubernetes_is_about_to_remove_delays_a_scale_down_but_pass
 
 @pytest.fixture
 def full_nodes(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    def shortage_reason(_api, moves):
-        return "too little is free" if moves else None
+    """A pod on worker 3 and one on control plane 2 request more than any node has."""
+    for node in cluster.nodes.values():
+        node["status"]["allocatable"] = {"memory": "1Gi"}
+    cluster.pdb_blocked = {"demo-worker-3", "demo-cp-2"}
+    items = cluster.items
 
-    pod = {"metadata": {"name": "web", "namespace": "default"}, "spec": {}}
-    monkeypatch.setattr(rescheduling.Placement, "moves", [Move(pod, frozenset({"demo-worker-1"}))])
-    monkeypatch.setattr(rescheduling, "shortage_reason", shortage_reason)
+    def with_requests(path: str) -> list[dict[str, Any]]:
+        containers = [{"resources": {"requests": {"memory": "2Gi"}}}]
+        if not path.startswith("/api/v1/pods"):
+            return items(path)
+        # The pods end as soon as their node is cordoned.
+        is_drained = path.rpartition("%3D")[2] in cluster.cordoned()
+        return (
+            []
+            if is_drained
+            else [pod | {"spec": {"containers": containers}} for pod in items(path)]
+        )
+
+    monkeypatch.setattr(cluster, "items", with_requests)
 
 
 @pytest.mark.usefixtures("full_nodes")
 def test_no_worker_is_touched_if_the_others_are_full(cluster: FakeCluster) -> None:
-    with pytest.raises(LeftBehindError, match="too little is free"):
+    with pytest.raises(LeftBehindError, match="2048Mi of memory"):
         DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), roster_props(3, 1))
-    with pytest.raises(LeftBehindError, match=r"too little is free.*Nothing was touched"):
+    with pytest.raises(LeftBehindError, match=r"2048Mi of memory.*Nothing was touched"):
         update_roster(roster_props(3, 3), roster_props(3, 1))
 
     assert cluster.actions == []
@@ -202,9 +214,9 @@ def test_full_nodes_only_warn_if_the_update_adds_room_after_the_removal(
     DictLifeCycle(RosterLifeCycle()).diff("demo", roster_props(3, 3), news)
     update_roster(roster_props(3, 3), news)
 
-    assert warnings == [
-        "Some pods stay Pending until the update has added room: too little is free"
-    ]
+    # The size of a new worker is unknown, so the preview sees no shortage.
+    assert len(warnings) == ("autoscaled_pools" in news)
+    assert all("stay Pending until the update has added room: 2048Mi" in text for text in warnings)
     assert len(cluster.nodes) < 6
 
 

@@ -9,7 +9,8 @@ from oxide_components.clients.kubernetes.objects import CORDONED
 from oxide_components.cluster.nodes.actions import cluster_node
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.scheduling.forecast import Answer, Placement, Verdict
+from oxide_components.cluster.scheduling.destinations import Answer, Verdict
+from oxide_components.cluster.scheduling.forecast import Drain, Move
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.errors import OxideError
 from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
@@ -99,9 +100,11 @@ def test_pods_that_no_other_node_accepts_stay_with_a_warning(
     warnings: list[str] = []
     monkeypatch.setattr(cluster_node, "log_warning", lambda _urn, text: warnings.append(text))
     store.add_pod("default", "web", "one")
-    verdict = Verdict(pod="default/web", node="one", answer=Answer.NEVER, stays=True)
+    move = Move(
+        store.client().pod("default", "web"), "one", Verdict(answer=Answer.NEVER, stays=True)
+    )
 
-    assert not _cluster_node(store, "one").drain(Placement(verdicts=[verdict]))
+    assert not _cluster_node(store, "one").drain(Drain(moves=[move]))
     assert store.evicted == []
     assert store.named(NODES)["one"]["metadata"]["labels"] == {}, "its pods still serve"
     assert warnings == [
