@@ -8,6 +8,7 @@ Nothing else shows the StorageClass of their volumes.
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.cluster.state.stack_objects import read_stack_state
 from oxide_components.common.formats.paths import list_at, value_at
 
@@ -21,10 +22,10 @@ _KEPT: Final = {
 
 def declared_claims(urn: str | None) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the UID and an excerpt of each such object in the state that has the resource `urn`."""
-    for resource in read_stack_state(urn).resources:
-        uid = value_at(resource, "outputs.metadata.uid")
-        if resource["type"] in _TYPES and isinstance(uid, str):
-            yield uid, _excerpt(resource["outputs"])
+    for resource in read_stack_state(urn).of(*_TYPES):
+        uid = KubeObject(resource.manifest).uid
+        if uid and isinstance(uid, str):
+            yield uid, _excerpt(resource.manifest)
 
 
 def _excerpt(manifest: Mapping[str, Any]) -> dict[str, Any]:

@@ -6,6 +6,7 @@ from typing import Any
 
 from hcloud.volumes import BoundVolume
 
+from oxide_components.clients.kubernetes.kinds import Lease
 from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.clients.kubernetes.objects import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
@@ -63,8 +64,8 @@ class SecondLook:
         return self._get(KubeNode, name)
 
     def heartbeat(self, node: str) -> datetime | None:
-        time = self._api.last_report(node)
-        return datetime.fromisoformat(time) if time else None
+        lease = self._get(Lease, f"kube-node-lease/{node}")
+        return datetime.fromisoformat(lease.renew_time) if lease and lease.renew_time else None
 
     def _possible_consumers(self, claim: str) -> list[Pod]:
         namespace = claim.partition("/")[0]

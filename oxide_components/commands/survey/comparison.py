@@ -8,8 +8,7 @@ from typing import Self
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.state.records import CleanupRecord
-from oxide_components.cluster.state.state import State
+from oxide_components.cluster.state.records import CleanupRecord, IdentityRecord
 from oxide_components.cluster.storage.comparison import Assumptions, Comparison
 from oxide_components.cluster.storage.inventory import (
     HetznerInventory,
@@ -44,7 +43,8 @@ class StackComparison(Comparison):
     ) -> Self:
         """Without `api`, ask only Hetzner. The cluster must pass `can_compare`."""
         assumptions = assumptions or Assumptions()
-        uid = cluster.identity.get("uid")
+        identity = cluster.state.first(IdentityRecord, cluster=cluster.name)
+        uid = identity.uid if identity else None
         hetzner = HetznerInventory.of(cluster.account, cluster.name, uid, cluster.server_ids)
         allow(hetzner.nodes)
         restore = last_restore(cluster, hetzner.nodes, is_restored=assumptions.is_restored)
@@ -60,7 +60,7 @@ class StackComparison(Comparison):
             hetzner=hetzner,
             listing=KubernetesInventory(api) if api else None,
             restores=recorded_restores(cluster),
-            state=StateInventory(State.of_export(cluster.deployment), cluster.name, configs),
+            state=StateInventory(cluster.state, cluster.name, configs),
             assumptions=assumptions,
             restore=restore,
             outdated_workers=outdated,
@@ -91,4 +91,4 @@ class StackComparison(Comparison):
 
 def can_compare(cluster: RecordedCluster) -> bool:
     """Return False if the stack has no whole cluster, for example only a worker pool."""
-    return bool(cluster.inputs(CleanupRecord.type_token))
+    return bool(cluster.state.of(CleanupRecord, cluster=cluster.name))

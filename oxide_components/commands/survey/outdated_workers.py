@@ -23,7 +23,6 @@ from oxide_components.cluster.bootstrap.restore_label import (
     restore_time,
 )
 from oxide_components.cluster.state.records import ApiGateRecord
-from oxide_components.cluster.state.state import State
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts import naming
 from oxide_components.errors import OxideError
@@ -68,9 +67,7 @@ class RunningNode:
 
 
 def recorded_restores(cluster: RecordedCluster) -> RecordedRestores:
-    return RecordedRestores.of(
-        State.of_export(cluster.deployment).first(ApiGateRecord, cluster=cluster.name)
-    )
+    return RecordedRestores.of(cluster.state.first(ApiGateRecord, cluster=cluster.name))
 
 
 def last_restore(

@@ -220,3 +220,30 @@ def test_a_volume_that_talos_mounts_stays_attached(demo, shop, reconnect):
 
     assert reconnect("--yes").code == 0
     assert (shop.holder_of(volume), demo.kubernetes.writes) == (FIRST, [])
+
+
+@pytest.mark.parametrize(
+    "change", ["new pod there", "new pod unscheduled", "successor lost", "not ready", "silent"]
+)
+def test_a_change_between_the_listing_and_the_detach_is_seen(demo, shop, reconnect, volume, change):
+    def replace_pod():
+        del demo.kubernetes.objects[f"{SHOP}/pods/db-0"]
+        shop.pod("successor", "db", "demo-old-1")
+
+    def change_once(_method, _path):
+        if demo.requests().get("GET /volumes/{id}"):
+            demo.kubernetes.before_request = lambda *_: None
+            changes[change]()
+
+    lease = {"metadata": {"name": SECOND}, "spec": {"renewTime": "2020-01-01T00:00:00Z"}}
+    changes = {
+        "new pod there": lambda: shop.pod("new", "db", SECOND),
+        "new pod unscheduled": lambda: shop.pod("new", "db", ""),
+        "successor lost": replace_pod,
+        "not ready": lambda: demo.node(SECOND)["status"].update(conditions=NOT_READY),
+        "silent": lambda: demo.kubernetes.add(LEASES, lease),
+    }
+    demo.kubernetes.before_request = change_once
+
+    assert reconnect("--yes").code == 1
+    assert shop.holder_of(volume) == SECOND

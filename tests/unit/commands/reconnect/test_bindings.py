@@ -442,3 +442,23 @@ def test_a_released_volume_goes_back_to_its_pvc_only_if_it_is_named(demo, shop, 
         assert _spec(demo)["claimRef"] == {"namespace": "shop", "name": "db"}
     else:
         assert _bound_pv(demo) == volume.name
+
+
+@pytest.mark.parametrize("change", ["another volume", "its own PV"])
+def test_a_pvc_that_is_bound_between_the_listing_and_the_reservation_is_seen(
+    demo, shop, reconnect, change
+):
+    def bind_once(_method, _path):
+        if demo.requests().get("GET /volumes/{id}"):
+            demo.kubernetes.before_request = lambda *_: None
+            bound = volume if change == "its own PV" else shop.volume("new")
+            shop.pv(bound)
+            shop.claim("new", volumeName=bound.name)
+
+    volume = shop.volume()
+    shop.claim("new")
+    demo.kubernetes.before_request = bind_once
+
+    reconnect("--yes", volume.id)
+
+    assert demo.kubernetes.writes == []

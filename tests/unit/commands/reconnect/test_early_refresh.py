@@ -5,10 +5,12 @@ from datetime import timedelta
 import pulumi
 import pytest
 from hcloud.load_balancers import LoadBalancerTarget
+from hcloud.networks import NetworkSubnet
 
 from oxide_components import testing
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.bootstrap import declared_claims
+from oxide_components.cluster.state.resource import RecordedResource
 from oxide_components.cluster.state.stack_objects import StackState
 from oxide_components.common.facts.naming import LABEL_UID
 from oxide_components.components.guards import unsettled_restore
@@ -88,7 +90,9 @@ def test_reconnect_needs_no_answer_after_a_refresh_has_dropped_the_pvc(
         spec = {"volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": spec}]}
         metadata |= {"uid": "set", "name": "db"}
     state = [{"type": f"kubernetes:{kind}", "outputs": {"metadata": metadata, "spec": spec}}]
-    monkeypatch.setattr(declared_claims, "read_stack_state", lambda _: StackState(state))
+    monkeypatch.setattr(
+        declared_claims, "read_stack_state", lambda _: StackState(map(RecordedResource, state))
+    )
     shop.volume(**{"pvc-name": "data-db-0"})
     updates.restore()
     state.clear()
@@ -168,6 +172,58 @@ def test_objects_that_are_not_lost_stop_no_update(demo, shop, updates):
     shop.balancer("shared", targets=[LoadBalancerTarget("server", shop.foreign_server())])
 
     assert updates.refusal() == ""
+
+
+def _balancer_in_empty_subnet(shop):
+    shop.network.add_subnet(
+        NetworkSubnet("10.0.200.0/24", "cloud", "eu-central")
+    ).wait_until_finished()
+    balancer = shop.balancer(network=None)
+    balancer.attach_to_network(shop.network, ip="10.0.200.5").wait_until_finished()
+    return balancer
+
+
+def test_a_load_balancer_in_a_neighbours_subnet_stops_no_update(demo, shop, updates):
+    _balancer_in_empty_subnet(shop)
+
+    assert (updates.refusal(), demo.findings()) == ("", {})
+
+
+def test_without_workers_any_subnet_may_be_the_clusters(shop, updates):
+    balancer = _balancer_in_empty_subnet(shop)
+    for name in (FIRST, SECOND):
+        shop.server(name).delete().wait_until_finished()
+
+    assert f"load balancer {balancer.id}" in updates.refusal()
+
+
+@pytest.mark.parametrize(
+    "doubt", ["bastion", "declared", "pending PVC", "shared network", "other subnet"]
+)
+def test_diagnose_names_each_doubt_that_stops_updates_and_its_advice_ends_the_stop(
+    demo, shop, updates, reconnect, doubt
+):
+    if doubt == "shared network":
+        shop.foreign_server().attach_to_network(shop.network).wait_until_finished()
+        subject = f"load balancer {shop.balancer().id}"
+    elif doubt == "other subnet":
+        balancer = _balancer_in_empty_subnet(shop)
+        balancer.add_target(LoadBalancerTarget("server", shop.server(FIRST))).wait_until_finished()
+        subject = f"load balancer {balancer.id}"
+    else:
+        volume = shop.volume(on=shop.foreign_server().name if doubt == "bastion" else None)
+        subject = f"volume {volume.id}"
+    if doubt == "declared":
+        demo.record("hcloud:index/volume:Volume", "imported")
+        demo.resources[-1]["id"] = str(volume.id)
+    elif doubt == "pending PVC":
+        shop.claim()
+
+    assert subject in updates.refusal()
+    assert f"`{STOP}`" in demo.findings()[subject]
+
+    assert reconnect("--after-restore", "--yes").code == 0
+    assert (updates.refusal(), demo.findings(), demo.kubernetes.writes) == ("", {}, [])
 
 
 def test_after_a_finished_restore_a_kept_volume_stops_nothing_and_costs_no_request(
