@@ -82,6 +82,9 @@ class Comparison:
         comparison.lookup = SecondLook(self.kubernetes, self.hetzner.node_of(volume))
         return comparison
 
+    def with_former_owners(self, owners: Collection[OwnerLabels]) -> Self:
+        return replace(self, assumptions=replace(self.assumptions, former_owners=owners))
+
     def without_state(self) -> Comparison:
         """Return what the provider and the program see."""
         return Comparison(

@@ -10,6 +10,7 @@ from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.cluster.storage.bindings import unbound_volumes
 from oxide_components.cluster.storage.comparison import Assumptions
+from oxide_components.cluster.storage.inheritance import Inheritance, inheritances, relabel
 from oxide_components.cluster.storage.reconnect.decision import Binding
 from oxide_components.cluster.storage.reconnect.executor import Executor
 from oxide_components.cluster.storage.restore_stop import settle_restore
@@ -33,6 +34,7 @@ from .reboots import Reboots, WorkersDownError, check_clock, check_local_data, c
 from .report import (
     exchanged_claims,
     node_plan,
+    relabelling_plan,
     released_lines,
     remaining_findings,
     unchecked_lines,
@@ -78,15 +80,20 @@ def reconnect(pulumi: PulumiCli, request: Request) -> int:
         )
     api = KubernetesApi(cluster.outputs["kubeconfig"], 3 * THOROUGH_TIMEOUT)
     comparison = _checked_comparison(cluster, api, request)
-    bindings = agreed_bindings(comparison, may_ask=not request.confirmed)
-    if plan := _plan(comparison, bindings, request):
+    offered = inheritances(comparison) if request.after_restore else []
+    inherited = [inheritance for inheritance in offered if not inheritance.running]
+    # Plan for the volumes that are relabelled too, so that one question covers everything.
+    planned = comparison.with_former_owners([entry.owner for entry in inherited])
+    check_chosen(planned)
+    bindings = agreed_bindings(planned, may_ask=not request.confirmed)
+    if plan := [*relabelling_plan(comparison, inherited), *_plan(planned, bindings, request)]:
         print_report([*plan, Line(_CAUTION, indent=0, always_wrap=True)])
         if not (request.confirmed or confirms()):
             print("Nothing was changed.", file=sys.stderr)
             return 1
     try:
         if plan:
-            result = _carry_out(api, comparison, bindings, request)
+            result = _carry_out(api, comparison, inherited, bindings, request)
         else:
             result = (
                 _await_workers(api, comparison) if request.after_restore else _Result(comparison)
@@ -110,7 +117,6 @@ def _checked_comparison(
         raise OxideError(
             f"{error}. Nothing was changed; `oxide diagnose` shows the cause"
         ) from None
-    check_chosen(comparison)
     if request.after_restore:
         check_clock(comparison)
         check_local_data(api, comparison)
@@ -152,11 +158,14 @@ def _await_workers(api: KubernetesApi, comparison: StackComparison) -> _Result:
 def _carry_out(
     api: KubernetesApi,
     comparison: StackComparison,
+    inherited: Sequence[Inheritance],
     bindings: Mapping[str, Binding],
     request: Request,
 ) -> _Result:
     failures: list[Finding] = []
     with _talosctl(comparison.cluster) as talosctl:
+        for inheritance in inherited:
+            relabel(comparison, inheritance)
         if request.after_restore:
             failures, comparison = _renew_nodes(api, talosctl, comparison, bindings)
         unfinished = Executor(comparison, bindings).run()

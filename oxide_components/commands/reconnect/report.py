@@ -1,11 +1,12 @@
 """The plan that `oxide reconnect` shows before its question, and the report at its end."""
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from hcloud.volumes import BoundVolume
 
 from oxide_components.cluster.storage.attachments import PAGE, misplacement_of
 from oxide_components.cluster.storage.bindings import saved_claim, unbound_volumes
+from oxide_components.cluster.storage.inheritance import Inheritance
 from oxide_components.cluster.storage.reconnect.decision import Binding, next_action
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.check import Mismatches
@@ -17,6 +18,18 @@ from oxide_components.commands.survey.outdated_workers import Restore
 
 from .nodes import foreign_nodes, orphaned_nodes, unregistered_nodes
 from .reboots import Rollout, skip_advice
+
+
+def relabelling_plan(comparison: StackComparison, agreed: Iterable[Inheritance]) -> Iterator[Line]:
+    for inheritance in agreed:
+        owner = inheritance.owner
+        volumes = _all(sorted(str(volume.id) for volume in inheritance.volumes))
+        yield Line(
+            f"This relabels all PVC volumes of cluster {owner.cluster} in network "
+            f"{owner.network_id} for cluster {comparison.cluster.name}, because the restored PVs "
+            f"have volumes with those labels: {volumes}. They then belong to this cluster, also in "
+            "a destroy."
+        )
 
 
 def volume_plan(comparison: StackComparison, bindings: Mapping[str, Binding]) -> Iterator[Block]:

@@ -10,9 +10,6 @@ def main(arguments):
     endpoint = os.environ["HCLOUD_ENDPOINT"]
     cloud = Client(os.environ["HCLOUD_TOKEN"], api_endpoint=endpoint, poll_interval=0.1)
     match arguments:
-        case ["volume", "list", "-l", selector, "-o", "noheader", "-o", "columns=id"]:
-            for volume in cloud.volumes.get_all(label_selector=selector):
-                print(volume.id)
         case ["volume", "add-label", "--overwrite", volume_id, label]:
             volume = cloud.volumes.get_by_id(int(volume_id))
             key, value = label.split("=")

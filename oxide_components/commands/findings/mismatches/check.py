@@ -23,6 +23,7 @@ from oxide_components.errors import OxideError
 from .attachments import attachment_findings
 from .balancers import balancer_findings
 from .claims import claim_findings
+from .inheritance import inheritance_findings
 from .pending import pending_findings
 from .released import released_findings
 from .services import service_findings
@@ -71,6 +72,7 @@ def _findings(comparison: StackComparison) -> list[Finding]:
     workers = comparison.outdated_workers.values()
     return [
         *worker_findings(workers, comparison.restore, can_reconnect=True),
+        *inheritance_findings(comparison),
         *attachment_findings(comparison),
         *claim_findings(comparison),
         *balancer_findings(comparison),
