@@ -14,7 +14,6 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.common.process.progress import (
     comes_true,
     is_interrupted,
@@ -42,7 +41,7 @@ _one_cordon_at_a_time = threading.Lock()
 
 
 class Loop:
-    """Brings the nodes in `turns` to their goals. A removal needs its `forecast`."""
+    """Brings the nodes in `turns` to their goals."""
 
     def __init__(
         self,
@@ -51,7 +50,6 @@ class Loop:
         turns: Sequence[Turn],
         *,
         api: KubernetesApi | None = None,
-        forecast: Forecast | None = None,
     ) -> None:
         self._talosctl = talosctl
         self._cluster = cluster
@@ -59,10 +57,7 @@ class Loop:
         self._activity = Activity.of(cluster)
         self._turns = {turn.name: turn for turn in turns}
         self._observer = Observer(talosctl, self._api, cluster)
-        forecast = forecast or Forecast(self._api)
-        self._executors = {
-            turn.name: Executor(talosctl, self._api, turn, forecast) for turn in turns
-        }
+        self._executors = {turn.name: Executor(talosctl, self._api, turn) for turn in turns}
         self._claimed: set[str] = set()
         self.view = ClusterView(nodes=())
         """The last view."""

@@ -1,7 +1,7 @@
 """Build the view of a cluster from Hetzner, Talos, etcd and Kubernetes, with few requests."""
 
 import time
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -45,6 +45,8 @@ class Turn:
     is_new: bool = False
     reads_schematic: bool = False
     agreed_volumes: Set[str] | None = frozenset()
+    removal_actions: Mapping[Do, Callable[[], None]] = frozendict()
+    """For `Goal.REMOVE`: what the executor calls for each action."""
 
     @property
     def name(self) -> str:

@@ -28,8 +28,8 @@ from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.common.process.progress import is_interrupted, stop_if_interrupted
 from oxide_components.errors import OxideError, UntouchedError
 
-from .actions import removed_node
 from .actions.cluster_node import ClusterNode
+from .actions.removed_node import DEAD_AFTER, RemovedNode
 from .connection import NEVER_UP, answering, working_api
 from .inputs import DrainInputs, inputs_of
 from .journal import Do
@@ -100,7 +100,7 @@ def _remove(
     # An unhealthy etcd member leaves first: it counts towards the quorum's size, but has no vote.
     order = sorted(removed, key=lambda node: (node.role == ROLE_CONTROL_PLANE, node.name in voters))
     names = [node.name for node in order]
-    turns = [_turn(cluster, node) for node in order]
+    turns = [_turn(talosctl, forecast, cluster, node) for node in order]
     for name in names:
         # An action that this run has already tried would count as done, even a failed drain.
         attempts = Activity.of(cluster).attempts(name)
@@ -111,7 +111,7 @@ def _remove(
         trial_turns = [replace(turn, agreed_volumes=None) for turn in turns]
         trial = Loop(talosctl, first_member.props, trial_turns, api=api)
         try:
-            trial.await_gate(first_member.name, Do.REMOVE, removed_node.DEAD_AFTER)
+            trial.await_gate(first_member.name, Do.REMOVE, DEAD_AFTER)
         except OxideError as error:
             raise UntouchedError(
                 f"{', '.join(node.name for node in members)} cannot be removed: {error}. Nothing "
@@ -121,7 +121,7 @@ def _remove(
     removal = refuse_left_behind(forecast, names, cluster.urn)
     wait_for_conditions(api, cluster, names[0])
     try:
-        Loop(talosctl, turns[0].props, turns, api=api, forecast=forecast).run()
+        Loop(talosctl, turns[0].props, turns, api=api).run()
     except OxideError as error:
         failures = _uncordon_and_report(api, cluster, names, error)
         if isinstance(error, UnmetConditionError):
@@ -136,7 +136,7 @@ def _remove(
     warn_of_stranded_replicas(api, removal, cluster.urn)
 
 
-def _turn(cluster: DrainInputs, node: PlannedNode) -> Turn:
+def _turn(talosctl: Talosctl, forecast: Forecast, cluster: DrainInputs, node: PlannedNode) -> Turn:
     props = inputs_of(
         cluster,
         node_name=node.name,
@@ -144,7 +144,9 @@ def _turn(cluster: DrainInputs, node: PlannedNode) -> Turn:
         pool=node.pool,
         private_address=node.private_address,
     )
-    return Turn(props=props, goal=Goal.REMOVE)
+    removed = RemovedNode(talosctl, props, forecast)
+    actions = {Do.CORDON: removed.cordon, Do.DRAIN: removed.drain_if_up, Do.REMOVE: removed.remove}
+    return Turn(props=props, goal=Goal.REMOVE, removal_actions=actions)
 
 
 def _uncordon_and_report(

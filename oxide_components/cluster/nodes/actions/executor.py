@@ -2,7 +2,7 @@
 The executor: records an action in the journal, and carries it out. It decides nothing.
 
 `_ACTIONS` maps each action to its function. The actions of a node that leaves are in
-`removed_node`.
+`removal`.
 """
 
 from collections.abc import Callable, Mapping
@@ -20,7 +20,6 @@ from oxide_components.cluster.nodes.observer import Turn
 from oxide_components.cluster.nodes.staying import restart_forecast
 from oxide_components.cluster.nodes.steps import restarts, steps
 from oxide_components.cluster.nodes.view import RESTARTS, RETURNS, Goal, NodeView, Power
-from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.errors import OxideError
 
 from . import (
@@ -36,7 +35,6 @@ from . import (
 from .cluster_node import undo_or_warn
 from .managed_node import ManagedNode
 from .new_authorities import follow_up
-from .removed_node import RemovedNode
 
 CHANGES: Final = (Do.APPLY, Do.INSTALL, *RESTARTS)
 
@@ -48,21 +46,14 @@ class Executor:
     talosctl: Talosctl
     api: KubernetesApi
     turn: Turn
-    forecast: Forecast
 
     @cached_property
     def _node(self) -> ManagedNode:
         return ManagedNode(self.talosctl, self.api, self.turn.props)
 
-    @cached_property
-    def _removed_node(self) -> RemovedNode:
-        return RemovedNode(self.talosctl, self.turn.props, self.forecast)
-
     def execute(self, action: Action, view: NodeView) -> None:
         if view.goal == Goal.REMOVE:
-            node = self._removed_node
-            methods = {Do.CORDON: node.cordon, Do.DRAIN: node.drain_if_up, Do.REMOVE: node.remove}
-            methods[action.do]()
+            self.turn.removal_actions[action.do]()
             return
         self._node.see(view, announced_state(view))
         if action.do != Do.STOP:
