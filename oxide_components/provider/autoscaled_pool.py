@@ -21,11 +21,11 @@ from oxide_components.clients.kubernetes.api import (
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, pods_to_move
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.autoscaling import autoscaler_groups
-from oxide_components.cluster.autoscaling.new_nodes import wait_for_boot
 from oxide_components.cluster.autoscaling.pending_pods import (
     PendingPodsError,
     owners_of,
     unschedulable_reason,
+    wait_for_boot,
     wait_for_places,
     waiting_pods,
 )

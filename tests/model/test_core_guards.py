@@ -12,7 +12,7 @@ from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.kubernetes import drain
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
-from oxide_components.cluster.nodes.actions.removed_node import RemovedNode
+from oxide_components.cluster.nodes.removal import RemovedNode
 from oxide_components.commands.replace import address, targets
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError

@@ -14,12 +14,12 @@ from oxide_components.cluster.nodes.actions import (
     executor,
     machine_config,
     readiness,
-    removed_node,
 )
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.preview.announcement import Effect, PlannedChange
+from oxide_components.cluster.nodes.removal import RemovedNode
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.storage.local_data import LocalDisk
 from oxide_components.commands.recovery import recover
@@ -124,7 +124,7 @@ BUGS: dict[str, tuple[Plant, tuple[Step, ...], str]] = {
         "took etcd's quorum",
     ),
     "a removed node keeps its Node object": (
-        lambda patch: patch.setattr(removed_node.RemovedNode, "remove", _noop),
+        lambda patch: patch.setattr(RemovedNode, "remove", _noop),
         _FEWER_WORKERS,
         "Node objects|does not converge",
     ),
@@ -266,7 +266,7 @@ Mistake = Callable[[Life], object]
 
 BUGS_AFTER_A_KILL: dict[str, tuple[Plant, Mistake, Faults]] = {
     "a removal cordons without a journal entry": (
-        lambda patch: patch.setattr(removed_node.RemovedNode, "cordon", ClusterNode.cordon),
+        lambda patch: patch.setattr(RemovedNode, "cordon", ClusterNode.cordon),
         lambda life: life.up(replace(SINGLE, pools={"worker": Pool(count=0)})),
         Faults(),
     ),

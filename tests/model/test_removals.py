@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from oxide_components.cluster.nodes.actions.removed_node import RemovedNode
+from oxide_components.cluster.nodes.removal import RemovedNode
 
 from .advice import advice_in
 from .desired_settings import ClusterSpec, Pool

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from oxide_components.cluster.nodes.actions.removed_node import RemovedNode
+from oxide_components.cluster.nodes.removal import RemovedNode
 from oxide_components.errors import OxideError
 
 from .desired_settings import ClusterSpec, Pool

@@ -3,13 +3,20 @@
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from hcloud.servers import BoundServer
+
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pending_pods
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.scheduling import Place
+from oxide_components.clients.talos.boot import unfinished_boot
+from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.nodes.polling import wait_for
 from oxide_components.cluster.scheduling import advice
 from oxide_components.cluster.scheduling.forecast import Change, Forecast
+from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError, listed
 
@@ -91,3 +98,27 @@ def waiting_pods(api: KubernetesApi, owners: Collection[str]) -> set[str]:
 def owners_of(pods: Iterable[Pod]) -> set[str]:
     """Return the UIDs of the pods' owners, such as ReplicaSets."""
     return {owner.uid for pod in pods for owner in pod.owners}
+
+
+def wait_for_boot(api: KubernetesApi, pool: ChangeInputs, servers: Iterable[BoundServer]) -> None:
+    """
+    Wait for the oldest of these servers that is Ready, if there is one.
+
+    It stands for the others, which the autoscaler can create and delete at any time.
+    """
+    names = [server.name for server in sorted(servers, key=lambda server: server.id)]
+
+    def reason() -> str | None:
+        node = next((node for node in map(api.node, names) if node and node.is_ready), None)
+        if node is None:
+            return None
+        machine = TalosNode(talosctl, node.name, node.internal_address, pool.control_planes)
+        try:
+            boot = unfinished_boot(machine)
+        except TalosError as error:
+            log_warning(pool.urn, f"cannot check that {node.name} has finished booting: {error}")
+            return None
+        return f"{node.name}: {boot}" if boot else None
+
+    with Talosctl(pool.talosconfig) as talosctl:
+        wait_for("the pool's new nodes", pool.urn, pool.node_timeout, reason)

@@ -24,6 +24,9 @@ from oxide_components.errors import OxideError
 GATE_TIMEOUT = 300.0
 """Seconds to wait for the other nodes to become healthy before changing a node."""
 
+RESET_TIMEOUT = 180.0
+"""Seconds to wait for a node to wipe its disk and power off."""
+
 REVIVAL_INTERVAL = 60.0
 """Seconds between checks for services that Talos gave up on. It retries for two minutes or more."""
 

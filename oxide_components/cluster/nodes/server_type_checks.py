@@ -2,13 +2,20 @@
 
 import time
 from datetime import UTC, datetime
+from decimal import Decimal
 
 from hcloud import Client
+from hcloud.server_types import BoundServerType
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.client import ERRORS, is_permanent
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.cluster.hetzner.firmware import firmware_warning
 from oxide_components.cluster.run_data.caches import Outages
+from oxide_components.cluster.scheduling import advice
+from oxide_components.cluster.scheduling.forecast import Change, Forecast
+from oxide_components.cluster.scheduling.refusals import LeftBehindError
+from oxide_components.cluster.scheduling.room import Resource, resize_shortage
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.hetzner_limits import server_type_architecture
 from oxide_components.common.process.progress import log_warning
@@ -17,6 +24,7 @@ from oxide_components.errors import OxideError
 from oxide_components.settings.policy import never_failing
 
 from .inputs import NodeInputs
+from .staying import new_workers
 
 PREVIEW_TIMEOUT = 5.0
 """Timeout in seconds for the Hetzner requests that validate a new server type in a preview."""
@@ -127,3 +135,25 @@ def obstacles(
             "update fails"
         )
     return "", ""
+
+
+def refuse_smaller_type(
+    api: KubernetesApi, node: NodeInputs, old: BoundServerType, new: BoundServerType
+) -> None:
+    """Raise if the node's pods certainly fit neither on it nor elsewhere after the change."""
+    sizes = {Resource.MEMORY: (old.memory, new.memory), Resource.CPU: (old.cores, new.cores)}
+    shares = {
+        resource: Decimal(after) / Decimal(before)
+        for resource, (before, after) in sizes.items()
+        if before and after
+    }
+    if all(share >= 1 for share in shares.values()):
+        return
+    name = node.node_name
+    coming = new_workers(node, {registered.name for registered in api.list_nodes()})
+    restart = Forecast(api, Change(coming=coming)).restart(name)
+    if shortage := resize_shortage(api, restart, shares):
+        raise LeftBehindError(
+            f"{name} stays {old.name}, because its pods would have no room if it were {new.name}: "
+            f"{advice.shortage_text(shortage)}. {advice.smaller_type_advice(restart)}"
+        )

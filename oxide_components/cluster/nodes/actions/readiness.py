@@ -13,7 +13,7 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.nodes import gate, older_releases
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.observer import Observer, Turn
-from oxide_components.cluster.nodes.polling import wait_for
+from oxide_components.cluster.nodes.polling import RESET_TIMEOUT, wait_for
 from oxide_components.cluster.nodes.user_conditions import wait_for_conditions
 from oxide_components.cluster.nodes.view import NodeView, Power
 from oxide_components.common.process.progress import comes_true, log_warning
@@ -21,7 +21,6 @@ from oxide_components.errors import OxideError
 
 from .config_effect import ConfigEffect
 from .managed_node import ManagedNode
-from .removed_node import RESET_TIMEOUT
 from .revival import Revival
 
 ANSWER_TIMEOUT = 60.0

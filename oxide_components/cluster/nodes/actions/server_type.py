@@ -16,8 +16,7 @@ from oxide_components.cluster.backups import etcd_snapshot
 from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
 from oxide_components.cluster.nodes import disk_key
 from oxide_components.cluster.nodes.journal import Do
-from oxide_components.cluster.nodes.server_type_checks import obstacles
-from oxide_components.cluster.nodes.smaller_type import refuse_smaller_type
+from oxide_components.cluster.nodes.server_type_checks import obstacles, refuse_smaller_type
 from oxide_components.common.process.progress import (
     comes_true,
     is_interrupted,

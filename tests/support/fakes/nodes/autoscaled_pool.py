@@ -10,7 +10,7 @@ from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.cluster import access as cluster_access
-from oxide_components.cluster.autoscaling import new_nodes
+from oxide_components.cluster.autoscaling import pending_pods
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.provider import autoscaled_pool
@@ -69,7 +69,7 @@ class Pool:
         fakes: Any = self.fake
         fakes.request = self._request
         self._cluster_items, fakes.items = self.fake.items, self._items
-        for module in (cluster_access, new_nodes):
+        for module in (cluster_access, pending_pods):
             monkeypatch.setattr(module, "Talosctl", lambda _: self.fake)
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.fake)
         hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._list_servers))

@@ -11,8 +11,8 @@ from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.cluster import access as cluster_access
-from oxide_components.cluster.nodes import connection, loop
-from oxide_components.cluster.nodes.actions import etcd_membership, executor, removed_node
+from oxide_components.cluster.nodes import connection, loop, removal
+from oxide_components.cluster.nodes.actions import etcd_membership, executor
 from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
 from oxide_components.cluster.nodes.journal import Do
 from oxide_components.cluster.nodes.preview import removals, restarts
@@ -113,7 +113,7 @@ def removal_cluster(
     cluster = RemovalCluster(control_planes=control_planes, workers=workers)
     # Use a private lock directory, so that concurrent test runs do not block each other.
     monkeypatch.setattr("tempfile.tempdir", str(directory))
-    monkeypatch.setattr(removed_node, "DEAD_AFTER", 0.0)
+    monkeypatch.setattr(removal, "DEAD_AFTER", 0.0)
     monkeypatch.setattr(etcd_membership, "ETCD_TIMEOUT", 0.0)
     monkeypatch.setattr("time.sleep", lambda _seconds: None)
     monkeypatch.setattr(cluster_access, "Talosctl", lambda _talosconfig: cluster)

@@ -14,7 +14,7 @@ from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs, NodeInputs
 from oxide_components.cluster.nodes.preview.announcement import Effect
-from oxide_components.cluster.nodes.smaller_type import refuse_smaller_type
+from oxide_components.cluster.nodes.server_type_checks import refuse_smaller_type
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.cluster.scheduling.forecast import Change, Forecast
 from oxide_components.cluster.scheduling.refusals import (

@@ -12,7 +12,7 @@ from pulumi.output import Unknown
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes import removal
-from oxide_components.cluster.nodes.actions import cluster_node, etcd_membership, removed_node
+from oxide_components.cluster.nodes.actions import cluster_node, etcd_membership
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.cluster.run_data.deletion_blocks import require_removed
 from oxide_components.cluster.run_data.handovers import Handovers
@@ -37,7 +37,7 @@ from tests.support.fakes.pulumi.engine_command import set_engine_command
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     logged: list[str] = []
-    for module in (removed_node, cluster_node):
+    for module in (removal, cluster_node):
         monkeypatch.setattr(module, "log_warning", lambda _urn, text: logged.append(text))
     return logged
 
@@ -292,7 +292,7 @@ def _drop_responses(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, count
             remaining_drops.pop()
             raise TalosError("talosctl read on node: connection reset by peer")
 
-    monkeypatch.setattr(removed_node, "DEAD_AFTER", 5.0)
+    monkeypatch.setattr(removal, "DEAD_AFTER", 5.0)
     cluster.before_call["read"] = drop_response
 
 
@@ -310,7 +310,7 @@ def test_a_worker_is_not_removed_if_its_boot_id_check_times_out(
     cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _drop_responses(cluster, monkeypatch, 10**6)
-    monkeypatch.setattr(removed_node, "DEAD_AFTER", 0.01)
+    monkeypatch.setattr(removal, "DEAD_AFTER", 0.01)
 
     with pytest.raises(
         OxideError, match=r"demo-worker-3: its IP address answered, but the check .* timed out"
@@ -680,7 +680,7 @@ def test_a_node_that_still_runs_after_its_reset_is_powered_off(
         return "" if args[0] == "reset" else run(*args, **options)
 
     monkeypatch.setattr(cluster, "run", without_reset)
-    monkeypatch.setattr(removed_node, "RESET_TIMEOUT", 0.0)
+    monkeypatch.setattr(removal, "RESET_TIMEOUT", 0.0)
 
     update_roster(roster_props(3, 3), roster_props(3, 2))
 
