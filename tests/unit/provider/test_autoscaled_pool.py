@@ -10,14 +10,13 @@ import pytest
 
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.node_api import Service, TalosNode
-from oxide_components.cluster.autoscaling import autoscaler_groups, pending_pods
+from oxide_components.cluster.autoscaling import autoscaler_groups, pending_pods, pool_nodes
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.common.process import progress
 from oxide_components.engine.life_cycle import UnfinishedError
 from oxide_components.engine.properties import dump
 from oxide_components.errors import OxideError
-from oxide_components.provider import autoscaled_pool
 from oxide_components.provider.autoscaled_pool import AutoscaledPoolLifeCycle
 from tests.support.fakes.nodes.autoscaled_pool import GROUP, Pool, autoscaler, server
 from tests.support.fakes.nodes.running_cluster import RunningCluster, set_not_ready
@@ -126,7 +125,7 @@ def test_the_revert_of_a_killed_replacement_uncordons_the_node(
     del pool.servers[2]
     life_cycle = DictLifeCycle(AutoscaledPoolLifeCycle())
     old = pool.props(config="old")
-    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "empty", killed)
+    monkeypatch.setattr(pool_nodes.AutoscaledNode, "empty", killed)
     with pytest.raises(SystemExit):
         life_cycle.update("demo", old, pool.props())
     assert pool.fake.cordoned() == ["demo-worker-1"]
@@ -205,8 +204,8 @@ def _make_pods_unschedulable(monkeypatch: pytest.MonkeyPatch, seconds: float = 1
         )
 
     pod = {"metadata": {"ownerReferences": [{"uid": "web"}]}}
-    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [Pod(pod)])
-    for module in (autoscaled_pool, pending_pods):
+    monkeypatch.setattr(pool_nodes, "pods_to_move", lambda *_: [Pod(pod)])
+    for module in (pool_nodes, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", waiting)
 
 
@@ -280,8 +279,8 @@ def test_pods_that_were_already_pending_do_not_block_the_replacement(
 ) -> None:
     """More pods may be pending than the pool can ever hold."""
     pod = {"metadata": {"ownerReferences": [{"uid": "queue"}]}}
-    monkeypatch.setattr(autoscaled_pool, "pods_to_move", lambda *_: [Pod(pod)])
-    for module in (autoscaled_pool, pending_pods):
+    monkeypatch.setattr(pool_nodes, "pods_to_move", lambda *_: [Pod(pod)])
+    for module in (pool_nodes, pending_pods):
         monkeypatch.setattr(module, "waiting_pods", lambda *_: {"default/queue-9"})
     props = pool.props()
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", props, props)
@@ -586,12 +585,12 @@ def test_a_full_cluster_deletes_a_node_before_it_waits_for_the_replacement(
         lambda _: [f"--max-nodes-total={len(pool.fake.nodes) + room}"],
     )
     monkeypatch.setattr(
-        autoscaled_pool, "_wait_for_replacement", lambda *_: counts.append(len(pool.servers))
+        pool_nodes, "wait_for_replacement", lambda *_: counts.append(len(pool.servers))
     )
 
     DictLifeCycle(AutoscaledPoolLifeCycle()).update("demo", pool.props(), pool.props())
 
-    assert counts[1:] == servers_while_waiting
+    assert counts == servers_while_waiting
 
 
 def test_another_clusters_pool_with_the_same_name_and_network_is_kept(pool: Pool) -> None:
@@ -605,10 +604,10 @@ def test_another_clusters_pool_with_the_same_name_and_network_is_kept(pool: Pool
 def test_a_node_that_gets_a_local_volume_during_its_drain_is_kept(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def drain(node: autoscaled_pool.AutoscaledNode, *_: object) -> None:
+    def drain(node: pool_nodes.AutoscaledNode, *_: object) -> None:
         pool.fake.local_volumes.add(node.name)
 
-    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "drain", drain)
+    monkeypatch.setattr(pool_nodes.AutoscaledNode, "drain", drain)
 
     with pytest.raises(OxideError, match="would be erased"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).create(pool.props())
@@ -619,7 +618,7 @@ def test_ctrl_c_at_the_end_of_a_drain_keeps_the_server(
     pool: Pool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(progress, "_interrupted", threading.Event())
-    monkeypatch.setattr(autoscaled_pool.AutoscaledNode, "drain", lambda *_: progress.interrupt())
+    monkeypatch.setattr(pool_nodes.AutoscaledNode, "drain", lambda *_: progress.interrupt())
 
     with pytest.raises(OxideError, match="interrupted"):
         DictLifeCycle(AutoscaledPoolLifeCycle()).create(pool.props())

@@ -10,7 +10,7 @@ from requests import ConnectTimeout
 
 from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.cluster import access as cluster_access
-from oxide_components.cluster.autoscaling import pending_pods
+from oxide_components.cluster.autoscaling import pending_pods, pool_nodes
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, node_group
 from oxide_components.provider import autoscaled_pool
@@ -74,7 +74,7 @@ class Pool:
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.fake)
         hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._list_servers))
         monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
-        monkeypatch.setattr(autoscaled_pool, "remove_server", self._remove)
+        monkeypatch.setattr(pool_nodes, "remove_server", self._remove)
 
     def _list_servers(self, **_selector: Any) -> list[Any]:
         if self.hetzner_is_down:
