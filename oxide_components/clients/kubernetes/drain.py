@@ -54,11 +54,6 @@ def is_finished(pod: Mapping[str, Any]) -> bool:
     return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
 
 
-def has_controller(pod: Mapping[str, Any]) -> bool:
-    """Return whether the pod has a controller that recreates it after an eviction."""
-    return any(owner.get("controller") for owner in pod["metadata"].get("ownerReferences") or ())
-
-
 def drain(
     api: KubernetesApi,
     node: str,

@@ -33,6 +33,10 @@ class Pod(KubeObject):
     """The requests of the pod as a whole, without those of its containers."""
     volumes = parts("spec.volumes", PodVolume)
     tolerations = json_list("spec.tolerations")
+    node_selector = text_map("spec.nodeSelector")
+    node_terms = json_list(
+        "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms"
+    )
     required_affinity = json_list(
         "spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"
     )

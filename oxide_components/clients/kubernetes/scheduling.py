@@ -7,7 +7,7 @@ from typing import Any, Final, Self
 from oxide_components.common.facts.naming import POOL_NODE_LABEL
 
 from .objects import NETWORK_NOT_READY, UNSCHEDULABLE, KubeNode
-from .pods import Pod as TypedPod
+from .pods import Pod
 
 LOCATION: Final = "csi.hetzner.cloud/location"
 """
@@ -52,9 +52,8 @@ Taints that report a node's temporary condition, such as not-ready, rather than 
 certain pods.
 """
 
-Pod = Mapping[str, Any]
-Taint = Mapping[str, Any]
-Terms = Sequence[Mapping[str, Any]]
+type Taint = Mapping[str, Any]
+type Terms = Sequence[Mapping[str, Any]]
 """The terms of a node selector. A node has to match at least one."""
 
 
@@ -168,8 +167,7 @@ class Place:
 
 def tolerations_of(pod: Pod, taint: Taint) -> list[Mapping[str, Any]]:
     """Return the pod's tolerations that match a taint."""
-    tolerations = pod.get("spec", {}).get("tolerations") or []
-    return [toleration for toleration in tolerations if tolerates(toleration, taint)]
+    return [toleration for toleration in pod.tolerations if tolerates(toleration, taint)]
 
 
 def tolerates(toleration: Mapping[str, Any], taint: Taint) -> bool:
@@ -188,15 +186,12 @@ def demands(term: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 def selector_terms(pod: Pod) -> Terms:
     """Return the terms of a pod's `nodeSelector` combined with its required node affinity."""
-    spec = pod.get("spec", {})
-    selector = _equalities(spec.get("nodeSelector"))
-    affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
-    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
-    terms = required.get("nodeSelectorTerms") or ([{}] if selector else [])
+    selector = _equalities(pod.node_selector)
+    terms = pod.node_terms or ([{}] if selector else [])
     return [{"matchExpressions": [*selector, *demands(term)]} for term in terms]
 
 
-def avoids_replicas(pod: TypedPod) -> bool:
+def avoids_replicas(pod: Pod) -> bool:
     """Return whether a required anti-affinity keeps the pod off the nodes of its replicas."""
     own = Place(labels=pod.labels)
     return any(

@@ -6,10 +6,10 @@ from urllib.parse import quote
 
 from .api import KubernetesApi
 from .drain import is_finished
+from .fields import Json as Pod
 from .fields import field, flag, is_present, text, text_map
 from .kube_object import KubeObject
 from .objects import readiness_changed_at, ready_condition
-from .scheduling import Pod
 
 _LONGEST_START: Final = timedelta(minutes=2)
 

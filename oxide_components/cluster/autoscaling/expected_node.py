@@ -8,17 +8,15 @@ cluster-autoscaler/cloudprovider/hetzner of kubernetes/autoscaler.
 """
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from oxide_components.cluster.machine_config.config_diff import documents_by_name, taint_objects
 from oxide_components.common.facts.hetzner_limits import Architecture
 from oxide_components.common.facts.kubernetes_labels import argument_entries
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.engine.properties import record
-
-if TYPE_CHECKING:
-    from oxide_components.settings.cluster_config import ClusterConfig
-    from oxide_components.settings.schema.settings import WorkerPoolConfig
+lazy from oxide_components.settings.cluster_config import ClusterConfig
+lazy from oxide_components.settings.schema.settings import WorkerPoolConfig
 
 ARCHITECTURES: Final[Mapping[Architecture, str]] = {"x86": "amd64", "arm": "arm64"}
 """Maps Hetzner's architecture names to those of Go and Kubernetes."""

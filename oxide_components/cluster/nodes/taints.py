@@ -7,7 +7,8 @@ from collections.abc import Iterable, Sequence
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.objects import TAINTS
-from oxide_components.clients.kubernetes.scheduling import Pod, Taint, tolerations_of
+from oxide_components.clients.kubernetes.pods import Pod
+from oxide_components.clients.kubernetes.scheduling import Taint, tolerations_of
 from oxide_components.cluster.machine_config.config_diff import documents_by_name, taints_of
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.process.progress import stop_if_interrupted, wait_until

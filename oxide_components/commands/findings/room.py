@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from oxide_components.clients.kubernetes.drain import active_pods, unschedulable_pods
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.scheduling.advice import rejection_fix
+from oxide_components.cluster.state.records import AutoscaledPoolRecord
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, Topic
 from oxide_components.commands.survey.deadlines import TimedApi
 from oxide_components.errors import OxideError, listed
@@ -43,7 +44,7 @@ def _finding(survey: Survey, pods: Sequence[Pod], *, is_down: bool) -> Finding:
     if is_down:
         problem += ", and no other replica runs"
     step = rejection_fix(pod)
-    is_autoscaled = bool(survey.cluster.inputs("AutoscaledPool"))
+    is_autoscaled = bool(survey.cluster.own.of(AutoscaledPoolRecord))
     if is_autoscaled:
         step = f"unless the autoscaler is adding a node, {step}"
     may_wait = not is_down or is_autoscaled or pod.has_owner("Job")

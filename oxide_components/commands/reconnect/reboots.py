@@ -20,6 +20,7 @@ from oxide_components.cluster.bootstrap.restore_label import label_command, writ
 from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.scheduling.advice import separation_reason
 from oxide_components.cluster.scheduling.forecast import Forecast
+from oxide_components.cluster.state.records import RosterRecord
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
@@ -55,10 +56,10 @@ class Rollout:
 
     @classmethod
     def of(cls, cluster: RecordedCluster) -> Rollout:
-        roster = next(iter(cluster.inputs("Roster")), {})
+        roster = cluster.own.first(RosterRecord) or RosterRecord({})
         return cls(
-            max_unavailable=int(roster.get("max_unavailable") or ChangeInputs.max_unavailable),
-            node_timeout=roster.get("node_timeout") or ChangeInputs.node_timeout,
+            max_unavailable=int(roster.max_unavailable or ChangeInputs.max_unavailable),
+            node_timeout=roster.node_timeout or ChangeInputs.node_timeout,
         )
 
     def takes_turns(self, workers: Sized) -> bool:

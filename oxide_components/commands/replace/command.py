@@ -216,7 +216,7 @@ def _is_agreed(request: Request, targets: Sequence[Target], losses: Mapping[str,
             print(f"{_local_text(name, loss)}, and will be lost.")
         for message in loss.at_hetzner:
             print(f"{message}.")
-    if maybe_local := sorted({claim for loss in losses.values() for claim in loss.maybe_local}):
+    if maybe_local := sorted({*loss.maybe_local for loss in losses.values()}):
         print(f"{doubtful_claims_warning(maybe_local)}.")
     print("Hetzner volumes keep their data.")
     if request.new_server and not request.ignore_stock:

@@ -96,7 +96,7 @@ class Targets:
             # A target stays healthy for a while after its last pod has gone.
             ready = {pod.node_name for pod in replicas_of(self._api, service) if pod.is_ready}
             candidates = [peer for peer in candidates if peer.name in ready]
-        served = {port for peer in candidates for port in healthy_ports.get(peer.provider_id, ())}
+        served = {*healthy_ports.get(peer.provider_id, ()) for peer in candidates}
         return bool(candidates) and not own_ports <= served
 
     def _balancers(self) -> Iterator[tuple[Service, BoundLoadBalancer]]:

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.scheduling import HOST, Place
 from oxide_components.cluster.nodes.steps import is_spared
 from oxide_components.cluster.nodes.view import Goal, NodeView, Power
@@ -201,10 +202,10 @@ def test_a_new_taint_moves_only_the_pods_that_do_not_tolerate_it() -> None:
         config=config % "[{key: db, effect: NoExecute}]",
     )
     node = NodeView(name=OLD, is_control_plane=False, power=Power.ON, config=config % "[]")
-    tolerant = _pod(tolerations=[{"key": "db", "operator": "Exists"}])
+    tolerant = Pod(_pod(tolerations=[{"key": "db", "operator": "Exists"}]))
 
     assert is_spared(node, wanted, tolerant)
-    assert not is_spared(node, wanted, _pod())
+    assert not is_spared(node, wanted, Pod(_pod()))
     assert not is_spared(replace(node, talos_version="v1.14.7"), wanted, tolerant)
     assert not is_spared(replace(node, goal=Goal.NEW_ADDRESS), wanted, tolerant)
 
