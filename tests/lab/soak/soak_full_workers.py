@@ -185,6 +185,48 @@ def test_an_application_and_its_cluster_shrink_in_two_updates(new_stack):
     stack.discard()
 
 
+def test_the_advised_order_of_edits_removes_full_workers(new_stack):
+    stack = new_stack("order", controlPlanes=1, workers=2)
+    stack.up()
+    run_large_pods(stack, APPLICATION, 2, "5Gi")
+
+    with temporary_settings(stack, {"workers": 1, "workerServerType": "cx43"}):
+        _failed_up(stack, "larger server type in an earlier update")
+    stack.set("workerServerType", "cx43")
+    stack.up()
+    stack.set("workers", 1)
+    stack.up()
+    _await_all_pods(stack)
+
+    add_joined_pool(stack)
+    stack.up()
+    with temporary_settings(stack, {"workers": 0}):
+        _failed_up(stack, "allowSchedulingOnControlPlanes: true")
+    stack.set("talos.patches.controlPlanes[0].cluster.allowSchedulingOnControlPlanes", "true")
+    stack.up()
+    stack.set("workers", 0)
+    stack.up()
+
+    _await_all_pods(stack)
+    assert stack.consistent_nodes() == ["order-batch-1", "order-cp-1"]
+    stack.discard()
+
+
+def test_a_replica_that_a_spread_constraint_strands_is_named(new_stack):
+    stack = new_stack("spread", controlPlanes=1, workers=2)
+    stack.up()
+    spread = {**_RULE, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+    run_large_pods(stack, APPLICATION, 2, "1Mi", topologySpreadConstraints=[spread])
+    stack.set("workers", 1)
+
+    assert "no node accepts pod default/web-" in stack.ok("up", "--yes").text
+    assert "nodeTaintsPolicy" in stack.diagnose().stdout
+
+    honoring = [{**spread, "nodeTaintsPolicy": "Honor"}]
+    run_large_pods(stack, APPLICATION, 2, "1Mi", topologySpreadConstraints=honoring)
+    stack.discard()
+
+
 def test_an_autoscaled_pool_takes_the_pods_of_a_removed_worker_up_to_its_maximum(
     new_stack: Callable[..., Stack],
 ) -> None:
