@@ -36,7 +36,6 @@ delay a preview while the cluster is down.
 """
 
 ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
-STORAGE_CLASSES = "/apis/storage.k8s.io/v1/storageclasses"
 MERGE_PATCH = "application/merge-patch+json"
 _LEASE_NAMESPACE = "kube-node-lease"
 _JSON = "application/json"
@@ -237,11 +236,9 @@ class KubernetesApi:
         """Return all Node objects, or only those that match a label selector."""
         return self.all(KubeNode, labels=selector)
 
-    def volumes_of(self, pods: Sequence[Mapping[str, Any]]) -> set[str]:
+    def volumes_of(self, pods: Sequence[Pod]) -> set[str]:
         """Return the names of the PersistentVolumes that are bound to the pods' PVCs."""
-        names = {
-            (pod.namespace, volume.claim_name) for pod in map(Pod, pods) for volume in pod.volumes
-        }
+        names = {(pod.namespace, volume.claim_name) for pod in pods for volume in pod.volumes}
         claims = (self.get(PersistentVolumeClaim, name, space) for space, name in names if name)
         return {claim.volume_name for claim in claims if claim and claim.volume_name}
 

@@ -106,10 +106,6 @@ def _suspects(pod: Pod) -> list[ContainerStatus]:
 
 
 # Only until no caller passes raw pods: use `Pod` and the functions above.
-def scheduling_failure(pod: Json) -> str | None:
-    return Pod(pod).scheduling_failure
-
-
 class PodStatus:
     def __init__(self, raw: Json, _now: datetime) -> None:
         pod = Pod(raw)

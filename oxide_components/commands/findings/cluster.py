@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from oxide_components.clients.kubernetes.kinds import PodDisruptionBudget
+from oxide_components.cluster.state.records import ReleaseDriftRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey, Topic
 from oxide_components.commands.survey.workloads import RELEASE, Component
@@ -168,7 +169,7 @@ def _releases(survey: Survey) -> Iterator[Finding]:
 
 
 def _components(survey: Survey) -> Iterator[Finding]:
-    can_restore = bool(survey.cluster.inputs("ReleaseDrift"))
+    can_restore = bool(survey.cluster.own.of(ReleaseDriftRecord))
     for component in survey.components or ():
         subject = f"{component.kind} {component.name}"
         if component.kind == RELEASE and component.name not in survey.cluster.installed_releases:

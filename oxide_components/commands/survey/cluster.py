@@ -29,6 +29,7 @@ from oxide_components.cluster.nodes.condition_status import unmet_conditions
 from oxide_components.cluster.nodes.health import Health
 from oxide_components.cluster.nodes.recorded_nodes import RecordedNode
 from oxide_components.cluster.nodes.view import NodeView
+from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.errors import OxideError, listed
@@ -132,7 +133,9 @@ class Survey:
 
     @property
     def is_bootstrapped(self) -> bool:
-        return bool(self.cluster.outputs["kubeconfig"] or self.cluster.inputs("Bootstrap"))
+        return bool(
+            self.cluster.outputs["kubeconfig"] or self.cluster.own.of(ResourceType.BOOTSTRAP)
+        )
 
     @property
     def changing_nodes(self) -> set[str]:

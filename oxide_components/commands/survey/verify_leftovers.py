@@ -12,6 +12,7 @@ from oxide_components.clients.kubernetes.kinds import Namespace
 from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.verify_objects import NAME, is_test_balancer, is_test_volume
+from oxide_components.cluster.state.records import CleanupRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.process.progress import log_progress
 from oxide_components.errors import OxideError
@@ -23,7 +24,8 @@ TIMEOUT: Final = 180.0
 
 def network_id(cluster: RecordedCluster) -> str:
     """Return the ID of the cluster's network, or "" if another stack owns the cluster."""
-    return next((str(inputs["network_id"]) for inputs in cluster.inputs("CloudCleanup")), "")
+    cleanup = cluster.own.first(CleanupRecord)
+    return cleanup.network_id if cleanup else ""
 
 
 def in_kubernetes(api: KubernetesApi) -> list[str]:
@@ -69,7 +71,7 @@ def _release_volumes(api: KubernetesApi) -> list[str]:
     """Name the PersistentVolumes of the PVC, and override a StorageClass that retains them."""
     names = []
     for volume in api.all(PersistentVolume):
-        if volume.claim and volume.claim.qualified_name == f"{NAME}/{NAME}":
+        if volume.claim_name == f"{NAME}/{NAME}":
             names.append(f"PersistentVolume {volume.name}")
             if volume.reclaim_policy != "Delete":
                 api.patch(volume, {"spec": {"persistentVolumeReclaimPolicy": "Delete"}})

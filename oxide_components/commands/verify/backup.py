@@ -41,7 +41,7 @@ def backup_results(
 ) -> list[Result]:
     """Return the results of both checks. The backup is downloaded only if there are `keys`."""
     job = api.get(CronJob, ETCD_BACKUP, NAMESPACE)
-    if job is None and not cluster.inputs("kubernetes:batch/v1:CronJob"):
+    if job is None and not cluster.own.of("kubernetes:batch/v1:CronJob"):
         return [skipped(check, "backup.schedule is not set") for check in CHECKS]
     if job is None:
         return _both(Finding("backups", "the CronJob is missing", "run `pulumi up --refresh`"))

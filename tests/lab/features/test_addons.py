@@ -20,6 +20,7 @@ from hcloud.locations import Location
 
 from lab import api
 from oxide_components.clients.kubernetes.api import KubernetesApi
+from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers.addons import (
     ADDON_SETTINGS,
@@ -120,7 +121,7 @@ def test_add_ons_work(stack: Stack) -> None:
     assert volume.size == 12
     # A drain waits for these volumes to detach.
     client = KubernetesApi(stack.outputs()["kubeconfig"])
-    assert client.volumes_of(client.items("/api/v1/namespaces/default/pods")) == {volume.name}
+    assert client.volumes_of(client.all(Pod, "default")) == {volume.name}
     eventually(
         "it is attached", lambda: client.attached_volumes("addons-worker-1") == {volume.name}
     )
