@@ -34,8 +34,6 @@ QUICK_API_TIMEOUT = 5.0
 Timeout in seconds for a request to one API server. It is short, for requests that would otherwise
 delay a preview while the cluster is down.
 """
-
-ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 MERGE_PATCH = "application/merge-patch+json"
 _LEASE_NAMESPACE = "kube-node-lease"
 _JSON = "application/json"

@@ -6,7 +6,7 @@ from hcloud.locations import Location
 from hcloud.networks import NetworkSubnet
 from hcloud.server_types import ServerType
 
-from oxide_components.clients.kubernetes.api import ATTACHMENTS
+from tests.support.fakes.kubernetes.stored_objects import ATTACHMENTS
 from tests.support.hetzner_steps import talos
 
 DRIVER = "csi.hetzner.cloud"

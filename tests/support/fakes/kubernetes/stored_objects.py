@@ -20,6 +20,7 @@ from oxide_components.clients.kubernetes.api import MERGE_PATCH, KubernetesApi
 from tests.support.certificates import kubeconfig
 
 NODES = "/api/v1/nodes"
+ATTACHMENTS = "/apis/storage.k8s.io/v1/volumeattachments"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 SYSTEM = "/api/v1/namespaces/kube-system"
 APPS = "/apis/apps/v1/namespaces/kube-system"

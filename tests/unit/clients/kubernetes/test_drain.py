@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import VOLUME_TIMEOUT, drain
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
 from tests.support.fakes.clock import Clock
-from tests.support.fakes.kubernetes.stored_objects import NODES, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import ATTACHMENTS, NODES, StoredObjects
 
 NODE = "demo-worker-1"
 DEFAULT = "/api/v1/namespaces/default"

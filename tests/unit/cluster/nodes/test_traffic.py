@@ -6,7 +6,6 @@ from math import inf
 import pytest
 
 from oxide_components.clients.hetzner.api import HetznerError
-from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode
 from oxide_components.cluster.nodes.inputs import DrainInputs
@@ -15,6 +14,7 @@ from oxide_components.cluster.scheduling.forecast import Drain, Forecast
 from oxide_components.common.facts.hetzner_limits import BALANCER_NAME
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from tests.support.fakes.kubernetes.served_cluster import CHECK_SECONDS, ServedCluster, readiness
+from tests.support.fakes.kubernetes.stored_objects import ATTACHMENTS
 from tests.support.fakes.kubernetes.workload import (
     BROKEN,
     CRASH_LOOP,

@@ -5,8 +5,8 @@ import re
 import pytest
 from hcloud.load_balancers import LoadBalancerTarget
 
-from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from tests.support.fakes.kubernetes.shop import DRIVER, FIRST, NAME, SECOND, Shop
+from tests.support.fakes.kubernetes.stored_objects import ATTACHMENTS
 
 UNLABELLED = {"cluster": None, "network": None}
 

@@ -4,11 +4,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.cluster.storage.reconnect.executor import TIMEOUT
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY
 from tests.support.fakes.kubernetes.shop import DRIVER, FIRST, SECOND, SHOP
-from tests.support.fakes.kubernetes.stored_objects import LEASES
+from tests.support.fakes.kubernetes.stored_objects import ATTACHMENTS, LEASES
 
 
 @pytest.fixture

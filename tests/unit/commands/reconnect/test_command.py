@@ -7,14 +7,13 @@ import pytest
 from hcloud.servers import BoundServer
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.api import ATTACHMENTS
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.cluster.storage.bindings import EXCHANGE
 from oxide_components.common.facts import naming
 from oxide_components.common.process import progress
 from tests.support.fakes.commands.surveyed_cluster import NOT_READY
 from tests.support.fakes.kubernetes.shop import CLAIMS, FIRST, PVS, SECOND, SHOP
-from tests.support.fakes.kubernetes.stored_objects import LEASES, NODES
+from tests.support.fakes.kubernetes.stored_objects import ATTACHMENTS, LEASES, NODES
 
 RESTART = "service kubelet restart"
 CHANGES = 21

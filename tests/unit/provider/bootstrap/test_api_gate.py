@@ -4,12 +4,18 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes.api import ATTACHMENTS, KubernetesApi
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.cluster.bootstrap import api_gate_props, fail_over
 from oxide_components.provider.bootstrap import api_gate
 from oxide_components.provider.bootstrap.api_gate import ApiGateLifeCycle
 from tests.support.fakes.clock import Clock
-from tests.support.fakes.kubernetes.stored_objects import APPS, NODES, SYSTEM, StoredObjects
+from tests.support.fakes.kubernetes.stored_objects import (
+    APPS,
+    ATTACHMENTS,
+    NODES,
+    SYSTEM,
+    StoredObjects,
+)
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 
 INVENTORY = f"{SYSTEM}/configmaps/talos-bootstrap-manifests-inventory"
