@@ -1,20 +1,9 @@
-"""Typed accessors for Kubernetes Services and the pods behind them."""
-
-from datetime import datetime, timedelta
-from typing import Final
-from urllib.parse import quote
+"""The Service."""
 
 from .api import KubernetesApi
-from .drain import is_finished
-from .fields import Json as Pod
 from .fields import field, flag, is_present, text, text_map
 from .kube_object import KubeObject
-from .objects import readiness_changed_at, ready_condition
-
-_LONGEST_START: Final = timedelta(minutes=2)
-
-_LONGEST_PENDING: Final = timedelta(minutes=15)
-"""Covers a pod that stays Pending until a rebooted node is back."""
+from .pods import Pod
 
 
 class Service(KubeObject):
@@ -42,42 +31,9 @@ class Service(KubeObject):
         return self._traffic_policy == "Local" and bool(self.selector)
 
     def selects(self, pod: Pod) -> bool:
-        metadata = pod["metadata"]
-        labels = metadata.get("labels") or {}
-        has_labels = bool(self.selector) and self.selector.items() <= labels.items()
-        return has_labels and metadata["namespace"] == self.namespace
-
-    def pods(self, api: KubernetesApi) -> list[Pod]:
-        """Return one pod for each replica, also a Pending one, which the EndpointSlices omit."""
-        selector = quote(",".join(f"{key}={value}" for key, value in self.selector.items()))
-        pods = api.items(f"/api/v1/namespaces/{self.namespace}/pods?labelSelector={selector}")
-        return [pod for pod in pods if not (is_finished(pod) or _is_replaced(pod))]
+        has_labels = bool(self.selector) and self.selector.items() <= pod.labels.items()
+        return has_labels and pod.namespace == self.namespace
 
 
 def list_services(api: KubernetesApi) -> list[Service]:
     return api.all(Service)
-
-
-def node_of(pod: Pod) -> str:
-    """Return the name of the pod's node, or "" if it is not scheduled."""
-    return str(pod["spec"].get("nodeName", ""))
-
-
-def is_serving(pod: Pod) -> bool:
-    return ready_condition(pod).get("status") == "True" and not _is_terminating(pod)
-
-
-def is_coming(pod: Pod, now: datetime) -> bool:
-    """Return whether the replica is Ready, terminating or starting, and not long broken."""
-    limit = _LONGEST_PENDING if pod["status"].get("phase") == "Pending" else _LONGEST_START
-    return is_serving(pod) or _is_terminating(pod) or now - readiness_changed_at(pod) < limit
-
-
-def _is_terminating(pod: Pod) -> bool:
-    return "deletionTimestamp" in pod["metadata"]
-
-
-def _is_replaced(pod: Pod) -> bool:
-    """A StatefulSet, and an operator that reuses names, waits until the old pod is gone."""
-    owners = pod["metadata"].get("ownerReferences") or ()
-    return _is_terminating(pod) and any(owner["kind"] == "ReplicaSet" for owner in owners)

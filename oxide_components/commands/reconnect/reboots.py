@@ -26,7 +26,7 @@ from oxide_components.commands.findings.finding import Finding
 from oxide_components.commands.findings.mismatches.workers import PAGE
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
-from oxide_components.commands.survey.comparison import StackComparison as Comparison
+from oxide_components.commands.survey.comparison import StackComparison
 from oxide_components.commands.survey.deadlines import TimedTalosctl
 from oxide_components.commands.survey.outdated_workers import (
     Restore,
@@ -83,7 +83,7 @@ def check_talos_api(cluster: RecordedCluster) -> None:
         )
 
 
-def check_clock(comparison: Comparison) -> None:
+def check_clock(comparison: StackComparison) -> None:
     """Before the time of the restore, a worker would still be outdated after its reboot."""
     restore = comparison.restore
     if restore and comparison.outdated_workers and restore.time > hetzner_time():
@@ -94,7 +94,7 @@ def check_clock(comparison: Comparison) -> None:
         )
 
 
-def check_local_data(api: KubernetesApi, comparison: Comparison) -> None:
+def check_local_data(api: KubernetesApi, comparison: StackComparison) -> None:
     """A kubelet ends its pods when it shuts down, so they move as in a drain."""
     cluster = comparison.cluster
     with TimedTalosctl(cluster.outputs["talosconfig"], THOROUGH_TIMEOUT) as talosctl:
@@ -115,7 +115,7 @@ class WorkersDownError(OxideError):
 
 
 class Reboots:
-    def __init__(self, api: KubernetesApi, talosctl: Talosctl, announced: Comparison) -> None:
+    def __init__(self, api: KubernetesApi, talosctl: Talosctl, announced: StackComparison) -> None:
         self._api = api
         self._talosctl = talosctl
         self._announced = announced
