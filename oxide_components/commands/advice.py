@@ -9,7 +9,7 @@ from oxide_components.own_command import spelled
 _ADVISED: Final = re.compile(
     r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"
     r"|(?:`|&& )oxide (?:recover|replace|plan|firewall (?:open|close))"
-    r"|(`oxide (?:diagnose|status|verify|reconnect)|\$\((?:bin/)?oxide access))\b(?! --stack)"
+    r"|(`oxide (?:diagnose|status|verify|reconnect|volumes)|\$\((?:bin/)?oxide access))\b(?! --stack)"
 )
 """
 Matches the start of a suggested command that acts on a stack and does not name one yet. Group 1

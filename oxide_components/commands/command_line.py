@@ -37,7 +37,19 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         args.others = others
     elif others:
         parser.commands[args.command].reject_extra(args, others[0])
+    elif args.command == "volumes":
+        _check_volumes(parser.commands[args.command], args)
     return args
+
+
+def _check_volumes(parser: Parser, args: argparse.Namespace) -> None:
+    """Reject the arguments that belong to the other action."""
+    if args.action == "list" and (args.id or args.yes):
+        parser.reject("only delete takes IDs and --yes", "remove them to list all volumes")
+    if args.action == "delete" and not args.id:
+        parser.reject("ID is missing", "add the ID of a volume, as `oxide volumes` lists it")
+    if args.action == "delete" and args.json:
+        parser.reject("only list takes --json", "remove the flag")
 
 
 def _with_flags_for_words(arguments: Sequence[str]) -> Sequence[str]:
@@ -83,7 +95,7 @@ def command_line() -> Parser:
 
     inspecting = (_access, _checks, _verify, _plan, _config, _secrets)
     helping = (_docs, _schema, _completion)
-    repairing = (_firewall, _recover, _replace, _reconnect)
+    repairing = (_firewall, _recover, _replace, _reconnect, _volumes)
     for declare in (_new, _init, *inspecting, *repairing, _move_in, *helping):
         declare(add)
     return parser
@@ -329,6 +341,30 @@ def _reconnect(add: _Add) -> None:
     )
 
 
+def _volumes(add: _Add) -> None:
+    volumes = add(
+        "volumes",
+        "list the cluster's volumes and their cost, or delete unused ones",
+        "A deletion shows what goes, asks, and deletes each volume with its data and its released "
+        "PersistentVolume. It refuses a volume that may be needed. If the command is interrupted, "
+        "run it again.",
+        cluster=True,
+    )
+    volumes.add_argument(
+        "action",
+        metavar="ACTION",
+        nargs="?",
+        choices=("list", "delete"),
+        default="list",
+        help="list or delete (default: list)",
+    )
+    volumes.add_argument(
+        "id", metavar="ID", nargs="*", type=_volume_id, help="with delete: ID of a volume"
+    )
+    volumes.add_argument("--json", action="store_true", help="with list: print JSON")
+    volumes.add_argument("--yes", action="store_true", help=f"with delete: {_NO_PROMPTS}")
+
+
 def _move_in(add: _Add) -> None:
     move_in = add(
         "move-in",
@@ -386,7 +422,7 @@ def _check_names(text: str) -> list[Check]:
 
 def _volume_id(text: str) -> str:
     if text.isascii() and text.isdigit():
-        return text
+        return text.lstrip("0") or "0"
     raise argparse.ArgumentTypeError(f"{text} is not a volume ID, as in `hcloud volume list`")
 
 

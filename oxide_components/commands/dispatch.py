@@ -29,6 +29,8 @@ lazy from .status import status
 lazy from .verify.command import Request as VerifyRequest
 lazy from .verify.command import verify
 lazy from .volume_passphrase import save_passphrase
+lazy from .volumes.deletion import delete_volumes
+lazy from .volumes.listing import list_volumes
 
 
 def run_at_hetzner(args: argparse.Namespace) -> int:
@@ -59,6 +61,7 @@ def _run(args: argparse.Namespace) -> int:
         "recover": _recover,
         "replace": _replace,
         "reconnect": _reconnect,
+        "volumes": _volumes,
     }
     cluster = getattr(args, "cluster", None)
     pulumi = PulumiCli(args.stack, cluster)
@@ -147,3 +150,10 @@ def _reconnect(pulumi: PulumiCli, args: argparse.Namespace) -> int:
         volumes=volumes, after_restore=args.after_restore, confirmed=args.yes
     )
     return reconnect(pulumi, request)
+
+
+def _volumes(pulumi: PulumiCli, args: argparse.Namespace) -> int:
+    if args.action == "delete":
+        return delete_volumes(pulumi, list(dict.fromkeys(args.id)), confirmed=args.yes)
+    list_volumes(pulumi, as_json=args.json)
+    return 0

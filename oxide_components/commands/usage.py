@@ -19,6 +19,7 @@ _ADVICE: Final = {
     ("restore",): "a setting controls restores: read `oxide docs restore`",
     ("kubeconfig", "talosconfig"): 'run `eval "$(oxide access)"`',
     ("nodes", "health", "list", "ls"): "run `oxide status`",
+    ("pv", "pvc", "pvs", "pvcs", "storage", "disks"): "run `oxide volumes`",
     ("doctor",): "run `oxide diagnose`",
 }
 _OF_PULUMI: Final = ("cancel", "install", "login", "logout", "refresh", "stack", "state", "whoami")

@@ -8,7 +8,7 @@ from tests.support import ROOT
 _INLINE = re.compile(r"`((?:talosctl|kubectl|pulumi|helm|hcloud|bin/oxide|make|git) [^`]+)`")
 
 RUN = re.compile(
-    r'eval "\$\(bin/oxide access|bin/oxide (--version|access|config|diagnose|plan|status)|export HCLOUD_TOKEN='
+    r'eval "\$\(bin/oxide access|bin/oxide (--version|access|config|diagnose|plan|status|volumes)|export HCLOUD_TOKEN='
     r"|talosctl -n \S+ (containers|dmesg|get|list|logs|read|reboot|service|version)\b"
     r"|talosctl -n \S+ etcd (alarm|defrag|members|snapshot|status)\b"
     r"|kubectl (-n \S+ )?(config|describe|drain|events|get|label|rollout|taint|uncordon)\b"
@@ -84,6 +84,7 @@ NOT_RUN = {
     r"bin/oxide secrets|age |pulumi config set .*secretsFile": "test_restore.py::test_a_new_stack_continues_with_the_objects_of_a_cluster_whose_state_is_lost",
     r"bin/oxide move-in": "test_move_in.py::test_a_cluster_moves_in_with_all_its_objects",
     r"bin/oxide reconnect": "test_restore.py::test_the_documented_commands_after_a_restore_reboot_the_worker_once",
+    r"bin/oxide volumes delete": "test_addons.py::test_the_printed_commands_bring_a_released_volume_back_or_delete_it",
     r"bin/oxide recover": "test_killed_engine.py::test_a_replacement_that_was_killed_is_finished",
 }
 """

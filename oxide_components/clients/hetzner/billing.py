@@ -3,8 +3,8 @@ Looks up Hetzner's prices for IP addresses, load balancers and volumes, and the 
 existing load balancers and volumes. Server prices are looked up elsewhere.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network
 from math import nan
 from typing import Any, NamedTuple
@@ -49,6 +49,7 @@ class Billing:
     """The monthly cost of all load balancers that the cloud controller has created."""
     volumes: float = 0.0
     """The monthly cost of all volumes that the CSI driver has created."""
+    volume_ids: Set[str] = frozenset()
 
 
 def billed_server(server: BoundServer) -> BilledServer:
@@ -63,6 +64,23 @@ def billed_server(server: BoundServer) -> BilledServer:
     )
 
 
+def look_up_prices(client: Client) -> Billing:
+    """Query Hetzner's price list."""
+    # Hetzner's client has no call for it.
+    pricing = client.request(method="GET", url="/pricing")["pricing"]
+    addresses = (price for price in pricing["primary_ips"] if price["type"] == "ipv4")
+    return Billing(
+        currency=pricing["currency"],
+        address_prices=next(map(_monthly, addresses), {}),
+        balancer_prices={
+            (kind["name"], location): price
+            for kind in pricing["load_balancer_types"]
+            for location, price in _monthly(kind).items()
+        },
+        gigabyte_price=float(pricing["volume"]["price_per_gb_month"]["net"]),
+    )
+
+
 def look_up_billing(
     client: Client, cluster: str, subnet: IPv4Network, servers: Sequence[BoundServer]
 ) -> Billing:
@@ -71,38 +89,28 @@ def look_up_billing(
 
     `subnet` is the worker subnet, which contains the load balancers of Services.
     """
-    # Hetzner's client has no call for the price list.
-    pricing = client.request(method="GET", url="/pricing")["pricing"]
-    addresses = (price for price in pricing["primary_ips"] if price["type"] == "ipv4")
-    balancer_prices = {
-        (kind["name"], location): price
-        for kind in pricing["load_balancer_types"]
-        for location, price in _monthly(kind).items()
-    }
+    prices = look_up_prices(client)
 
     def price_of(balancers: Iterable[BoundLoadBalancer]) -> float:
         offers = (
             (balancer.load_balancer_type.name, balancer.location.name) for balancer in balancers
         )
-        return sum(balancer_prices.get(offer, nan) for offer in offers)
+        return sum(prices.balancer_prices.get(offer, nan) for offer in offers)
 
     balancers = client.load_balancers.get_all() if servers else []
     selector = f"{naming.LABEL_CLUSTER}={cluster}"
     volumes = client.volumes.get_all(label_selector=selector) if servers else []
-    per_gigabyte = float(pricing["volume"]["price_per_gb_month"]["net"])
-    return Billing(
-        currency=pricing["currency"],
+    return replace(
+        prices,
         servers=[billed_server(server) for server in servers],
-        address_prices=next(map(_monthly, addresses), {}),
-        balancer_prices=balancer_prices,
-        gigabyte_price=per_gigabyte,
         api_balancer=price_of(
             balancer
             for balancer in balancers
             if balancer.labels.get(naming.LABEL_CLUSTER) == cluster
         ),
         service_balancers=price_of(_of_services(client, balancers, subnet, servers)),
-        volumes=per_gigabyte * sum(volume.size for volume in volumes),
+        volumes=prices.gigabyte_price * sum(volume.size for volume in volumes),
+        volume_ids={str(volume.id) for volume in volumes},
     )
 
 

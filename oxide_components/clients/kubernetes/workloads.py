@@ -146,6 +146,11 @@ class StatefulSet(Workload):
     first_ordinal = number("spec.ordinals.start")
     claim_retention_when_scaled = text("spec.persistentVolumeClaimRetentionPolicy.whenScaled")
 
+    @property
+    def claim_prefixes(self) -> list[str]:
+        """The `namespace/name` of each PVC of a replica, without the ordinal."""
+        return [f"{self.namespace}/{entry.name}-{self.name}" for entry in self.claim_templates]
+
 
 WORKLOADS: Final[Mapping[str, type[Workload]]] = frozendict(
     DaemonSet=DaemonSet, Deployment=Deployment, StatefulSet=StatefulSet

@@ -184,6 +184,12 @@ class KubernetesInventory:
         return grouped(self.driver_pvs, lambda pv: pv.claim_name)
 
     @cached_property
+    def claims_by_pv(self) -> Mapping[str, Sequence[PersistentVolumeClaim]]:
+        """The PVCs by the name of the PV that they have or ask for."""
+        claims = (claim for claim in self.claims.values() if claim.volume_name)
+        return grouped(claims, lambda claim: claim.volume_name)
+
+    @cached_property
     def nodes(self) -> dict[str, KubeNode]:
         return {node.name: node for node in self.api.list_nodes()}
 

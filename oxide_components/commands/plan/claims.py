@@ -35,7 +35,7 @@ class _Storage:
         self._scaled = {
             prefix: stateful_set
             for stateful_set in filter(_deletes_when_scaled, self._stateful_sets.values())
-            for prefix in _claim_prefixes(stateful_set)
+            for prefix in stateful_set.claim_prefixes
         }
 
     @property
@@ -124,19 +124,13 @@ def _scaled_away(step: Step) -> Iterator[str]:
     if not (_deletes_when_scaled(after) and after.sets_replicas):
         return
     first = before.first_ordinal
-    for prefix in _claim_prefixes(before):
+    for prefix in before.claim_prefixes:
         for ordinal in range(first + after.desired, first + before.desired):
             yield f"PVC {prefix}-{ordinal}"
 
 
 def _deletes_when_scaled(stateful_set: StatefulSet) -> bool:
     return stateful_set.claim_retention_when_scaled == "Delete"
-
-
-def _claim_prefixes(stateful_set: StatefulSet) -> Iterator[str]:
-    """Yield the qualified names of a replica's PVCs, without the ordinal."""
-    for template in stateful_set.claim_templates:
-        yield f"{stateful_set.namespace}/{template.name}-{stateful_set.name}"
 
 
 def _answering(apis: Iterable[KubernetesApi]) -> Iterator[_Storage]:

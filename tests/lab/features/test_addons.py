@@ -98,6 +98,11 @@ def run_printed_command(stack: Stack, text: str) -> None:
     assert process.returncode == 0, process.stdout
 
 
+def volume_states(stack: Stack) -> dict[int, str]:
+    listing = json.loads(stack.oxide("volumes", "--json").stdout)
+    return {volume["id"]: volume["state"] for volume in listing["volumes"]}
+
+
 def test_add_ons_work(stack: Stack) -> None:
     nodes = stack.nodes()
     assert {node["spec"]["providerID"][:9] for node in nodes.values()} == {"hcloud://"}
@@ -142,11 +147,8 @@ def test_add_ons_are_disabled_only_when_nothing_needs_them(stack: Stack) -> None
 
     stack.kubectl("delete", "-f", str(stack.project / "web.yaml"), "--grace-period=1")
     eventually("the load balancer is gone", lambda: not stack.cloud.load_balancers.get_all())
-    deletion = eventually(
-        "the volume is released",
-        lambda: re.search("run `kubectl patch pv .*", stack.diagnose().stdout),
-    )
-    run_printed_command(stack, deletion[0])
+    eventually("the volume is released", lambda: volume_states(stack) == {volume.id: "released"})
+    assert stack.oxide("volumes", "delete", str(volume.id), "--yes").returncode == 0
     eventually("the volume is gone", lambda: not stack.cloud.volumes.get_all())
     eventually(
         "nothing of it is left in Kubernetes", lambda: not objects(stack, "persistentvolumes")
@@ -183,7 +185,7 @@ def test_the_printed_commands_bring_a_released_volume_back_or_delete_it(stack: S
 
     def printed(volume: str) -> list[str]:
         """Return the commands that reconnect and delete it, once it is released and detached."""
-        pattern = rf"`(\S*oxide reconnect {volume})`.*`(kubectl .*)`"
+        pattern = rf"`(\S*oxide reconnect {volume})`.*`(\S*oxide volumes delete {volume})`"
         return list(eventually("it is released", lambda: re.search(pattern, diagnosis())).groups())
 
     def diagnosis() -> str:
@@ -199,7 +201,7 @@ def test_the_printed_commands_bring_a_released_volume_back_or_delete_it(stack: S
     reconnection, outdated_deletion = printed(original)
     status = stack.oxide("status", "--timeout=20")
     assert status.returncode == 0, status.stdout
-    assert re.search(rf"volume {original}: is released, .* \d\.\d\d EUR", status.stdout)
+    assert re.search(r"unused volumes: .* \d\.\d\d EUR", status.stdout)
     assert run(reconnection) == 0
     assert run(outdated_deletion) != 0
     deploy()
@@ -207,18 +209,21 @@ def test_the_printed_commands_bring_a_released_volume_back_or_delete_it(stack: S
 
     delete()
     reconnection, _ = printed(original)
-    assert run(outdated_deletion) != 0
     deploy()
     empty = current_volume()
     assert run(reconnection) == 0
     assert current_volume() == original != empty
 
+    _, deletion = printed(empty)
+    assert run(f"{deletion} {original}") != 0
+    assert run(deletion) == 0
+    assert volume_states(stack) == {int(original): "bound"}
+
     delete()
-    for volume in (empty, original):
-        assert run(printed(volume)[1]) == 0
+    assert run(printed(original)[1]) == 0
     eventually("the PVs are gone", lambda: not objects(stack, "persistentvolumes"))
     assert stack.cloud.volumes.get_all() == []
-    assert "volume " not in diagnosis() + stack.oxide("status", "--timeout=20").stdout
+    assert "unused volumes" not in diagnosis() + stack.oxide("status", "--timeout=20").stdout
 
 
 def test_the_plan_says_what_becomes_of_the_volumes_of_deleted_pvcs(stack: Stack) -> None:

@@ -242,7 +242,7 @@ def _assert_recovered(reader, applications):
     stack = reader.stack
     assert _applications(stack) == applications
     # An exchange keeps the empty volume.
-    assert [entry for entry in reader.findings() if "is released" not in entry["problem"]] == []
+    assert [entry for entry in reader.findings() if entry["subject"] != "unused volumes"] == []
     assert stack.ok("preview", "--expect-no-changes")
     assert stack.ok("preview", "--refresh", "--expect-no-changes")
     stack.discard()

@@ -21,6 +21,7 @@ COMPLETED = {
     "diag": "diagnose",
     "plan --mark": "plan --markdown",
     "secrets --patch wor": "secrets --patch worker",
+    "volumes del": "volumes delete",
     "docs docs/backu": "docs docs/backups.md",
     "move-in talosc": "move-in talosconfig",
 }

@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 
 from oxide_components.clients.hetzner.billing import Billing
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.cluster.storage.bindings import reservable_losses
 from oxide_components.cluster.storage.restore_stop import lost_objects
 from oxide_components.cluster.storage.volumes import unattributed_volumes
@@ -25,7 +24,7 @@ from .balancers import balancer_findings
 from .claims import claim_findings
 from .inheritance import inheritance_findings
 from .pending import pending_findings
-from .released import released_findings
+from .released import may_have_unused, unused_findings
 from .services import service_findings
 from .workers import worker_findings
 
@@ -47,8 +46,9 @@ def check_mismatches(survey: Survey) -> Mismatches:
     try:
         comparison = StackComparison.of(survey.cluster, _ready_api(survey))
         mismatches = lasting_mismatches(comparison, _all_findings)
-        released = released_findings(comparison, _billing(survey))
-        return replace(mismatches, findings=[*mismatches.findings, *released])
+        reported = {finding.subject for finding in mismatches.findings}
+        unused = unused_findings(comparison, _billing(survey), reported)
+        return replace(mismatches, findings=[*mismatches.findings, *unused])
     except OxideError as error:
         survey.unknown[Topic.MISMATCHES] = str(error)
         return Mismatches()
@@ -57,14 +57,15 @@ def check_mismatches(survey: Survey) -> Mismatches:
 def brief_findings(survey: Survey) -> list[Finding]:
     """Return the part that `oxide status` reports. It compares no cluster that has none of it."""
     findings = _worker_findings(survey)
-    if not (can_compare(survey.cluster) and _billing(survey) and survey.ready_api_servers):
+    billing = _billing(survey)
+    if not (can_compare(survey.cluster) and billing and survey.ready_api_servers):
         return findings
     try:
         api = _ready_api(survey)
-        if any(pv.phase == "Released" and pv.is_retained for pv in api.all(PersistentVolume)):
-            findings += released_findings(StackComparison.of(survey.cluster, api), _billing(survey))
+        if may_have_unused(api, billing):
+            findings += unused_findings(StackComparison.of(survey.cluster, api), billing)
     except OxideError as error:
-        survey.unknown[Topic.PRICES] = f"released volumes: {error}"
+        survey.unknown[Topic.PRICES] = f"unused volumes: {error}"
     return findings
 
 

@@ -1,57 +1,48 @@
-"""Reports the volumes that the reclaim policy `Retain` has kept after their PVC was deleted."""
+"""Reports in one line the volumes that have outlived their PVC, and are still billed."""
 
-import json
-import shlex
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from oxide_components.clients.hetzner.billing import Billing
+from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.volumes import PersistentVolume
-from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 from oxide_components.cluster.storage.comparison import Comparison
-from oxide_components.cluster.storage.volumes import ClusterVolume, VolumeState, cluster_volumes
+from oxide_components.cluster.storage.unused_volumes import unused_volumes
 from oxide_components.commands.findings.finding import Finding, Severity
+from oxide_components.errors import listed
 
 PAGE: Final = "docs/storage.md#when-a-pvc-is-deleted"
 
 
-def released_findings(comparison: Comparison, billing: Billing | None) -> Iterator[Finding]:
-    for released in cluster_volumes(comparison):
-        pv = released.pv
-        if not (pv and pv.is_retained and released.binding == VolumeState.RELEASED):
-            continue
-        if not released.is_for_claim or released.has_other_use or released.may_be_wanted_again:
-            continue
-        problem = f"is released, and {_cost(released, billing)}. It {released.description}"
-        step = f"to give it back to the PVC, run `{released.command}`. {_deletion(released, pv)}"
-        yield Finding(f"volume {released.id}", problem, f"{step} ({PAGE})", Severity.WARNING)
+def may_have_unused(api: KubernetesApi, billing: Billing) -> bool:
+    """Return False if one request shows that the whole comparison would find none."""
+    pvs = api.all(PersistentVolume)
+    without_pv = billing.volume_ids - {pv.volume_handle for pv in pvs}
+    return bool(without_pv) or any(pv.phase == "Released" for pv in pvs)
 
 
-def _cost(released: ClusterVolume, billing: Billing | None) -> str:
-    size = released.volume.size
-    if billing is None:
-        return f"its {size} GB are billed"
-    return f"its {size} GB cost {size * billing.gigabyte_price:.2f} {billing.currency} a month"
-
-
-def _deletion(released: ClusterVolume, pv: PersistentVolume) -> str:
-    comparison = released.comparison
+def unused_findings(
+    comparison: Comparison, billing: Billing | None, reported: Collection[str] = ()
+) -> Iterator[Finding]:
+    """Yield nothing if each unused volume is among the `reported` subjects."""
+    unused = unused_volumes(comparison)
+    if not all(entry.pv for entry in unused):
+        # The driver may have deleted a volume and its PV between the two listings.
+        existing = comparison.hetzner.current().volumes
+        unused = [entry for entry in unused if entry.id in existing]
+    if all(f"volume {entry.id}" in reported for entry in unused):
+        return
+    size = sum(entry.volume.size for entry in unused)
+    cost = "are billed"
+    if billing:
+        cost = f"cost {size * billing.gigabyte_price:.2f} {billing.currency} a month"
+    problem = f"{size} GB without a PVC {cost} (IDs: {listed([entry.id for entry in unused], 5)})"
+    only_id = unused[0].id if len(unused) == 1 else "ID"
+    deletion = f"To delete one with its data, run `oxide volumes delete {only_id}`"
     if comparison.is_restore_unsettled:
-        return "It may have been used again after the snapshot, so finish the restore before you delete it"
-    # Hetzner's driver would take it from the server, even if it is mounted there.
-    if server := comparison.hetzner.server_of(released.volume):
-        return f"To delete it, first detach it from {server.name}, then check again"
-    if is_protected(released.volume):
-        return "To delete it, first disable its protection at Hetzner, then check again"
-    return f"To delete it with its data, run `{_deletion_command(pv)}`"
-
-
-def _deletion_command(pv: PersistentVolume) -> str:
-    """The API server rejects the patch if the PV has been reserved or bound again meanwhile."""
-    patch = [
-        {"op": "test", "path": "/status/phase", "value": "Released"},
-        {"op": "test", "path": "/spec/claimRef/uid", "value": pv.claim_uid},
-        {"op": "replace", "path": "/spec/persistentVolumeReclaimPolicy", "value": "Delete"},
-    ]
-    text = json.dumps(patch, separators=(",", ":"))
-    return shlex.join(["kubectl", "patch", "pv", pv.name, "--type=json", "-p", text])
+        deletion = "Finish the restore before you delete one, which may have been used since"
+    step = (
+        "`oxide volumes` lists them. To give one back to its PVC, run "
+        f"`{comparison.command} {only_id}`. {deletion} ({PAGE})"
+    )
+    yield Finding("unused volumes", problem, step, Severity.WARNING)

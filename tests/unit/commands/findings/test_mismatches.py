@@ -36,13 +36,10 @@ def test_matching_objects_are_reported_as_checked(demo, shop):
     assert "volumes and load balancers" in " ".join(demo.run("diagnose")[1].split())
 
 
-def test_status_does_not_compare(demo, shop):
+def test_status_only_sums_a_volume_without_its_pv(demo, shop):
     shop.volume()
-    paths = []
-    demo.kubernetes.before_request = lambda _, path: paths.append(path)
 
-    assert demo.status()["findings"] == []
-    assert ATTACHMENTS not in paths
+    assert [finding["subject"] for finding in demo.status()["findings"]] == ["unused volumes"]
 
 
 @pytest.mark.parametrize(("holder", "attached"), [(SECOND, True), (SECOND, False), (None, True)])

@@ -1,12 +1,12 @@
 """`oxide status` and `oxide diagnose` report the volumes that have outlived their PVC."""
 
-import json
 import re
-import shlex
 
 import pytest
 
 from tests.support.fakes.kubernetes.shop import FIRST, PVS, SECOND, Shop
+
+SUBJECT = "unused volumes"
 
 
 @pytest.fixture
@@ -22,52 +22,50 @@ def volume(shop):
     return volume
 
 
-def _commands(demo, volume):
-    return re.findall("`(.*?)`", demo.findings()[f"volume {volume.id}"])
+def _commands(demo):
+    return re.findall("`(.*?)`", demo.findings()[SUBJECT])
 
 
-def test_status_notes_the_price_and_stays_healthy(demo, volume):
+@pytest.mark.parametrize("released", [0, 1, 20])
+def test_status_has_one_line_with_the_sum_and_stays_healthy(demo, shop, released):
+    shop.volume("without-pv")
+    for index in range(released):
+        shop.pv(shop.volume(f"old-{index}"), "Released", "Retain")
+
     status = demo.status()
 
     (finding,) = status["findings"]
     price = status["monthly_cost"]["parts"]["volumes"]
-    assert (status["health"], finding["subject"]) == ("healthy", f"volume {volume.id}")
-    assert f"20 GB cost {price:.2f} EUR a month" in finding["problem"]
-    assert "PVC shop/db" in finding["problem"]
+    assert (status["health"], finding["subject"]) == ("healthy", SUBJECT)
+    assert f"{20 * (released + 1)} GB" in finding["problem"]
+    assert f"{price:.2f} EUR a month" in finding["problem"]
 
 
-def test_the_printed_deletion_applies_only_while_the_pv_stays_released(demo, volume):
-    reconnection, deletion = _commands(demo, volume)
+def test_status_compares_no_cluster_whose_volumes_are_all_bound(demo, shop):
+    shop.bound_volume()
+    paths = []
+    demo.kubernetes.before_request = lambda _method, path: paths.append(path)
 
-    *words, patch = shlex.split(deletion)
-    *tests, _ = json.loads(patch)
-    assert reconnection == f"oxide reconnect {volume.id}"
-    assert words[:4] == ["kubectl", "patch", "pv", volume.name]
-    assert [(test["op"], test["value"]) for test in tests] == [
-        ("test", "Released"),
-        ("test", "old"),
+    assert demo.status()["findings"] == []
+    assert "/api/v1/persistentvolumeclaims" not in paths
+
+
+def test_diagnose_prints_the_commands_for_one_volume(demo, shop, volume):
+    shop.bound_volume("new")
+
+    assert demo.findings().keys() == {SUBJECT}
+    assert _commands(demo) == [
+        "oxide volumes",
+        f"oxide reconnect {volume.id}",
+        f"oxide volumes delete {volume.id}",
     ]
 
 
-def test_the_volume_that_the_pvc_has_now_is_named_but_not_reported(demo, shop, volume):
-    newer = shop.bound_volume("new")
+def test_no_deletion_is_printed_during_a_restore(demo, volume):
+    demo.record_restore()
+    demo.boot(FIRST, SECOND)
 
-    assert f"uses volume {newer.id}" in demo.findings()[f"volume {volume.id}"]
-    assert len(demo.findings()) == 1
-
-
-@pytest.mark.parametrize("reason", ["attached", "protected", "restored"])
-def test_no_deletion_is_printed_for_a_volume_that_may_be_needed(demo, shop, volume, reason):
-    if reason == "attached":
-        volume.attach(shop.server(FIRST)).wait_until_finished()
-    elif reason == "protected":
-        volume.change_protection(delete=True).wait_until_finished()
-    else:
-        demo.record_restore()
-        demo.boot(FIRST, SECOND)
-
-    (command,) = _commands(demo, volume)
-    assert command.startswith("oxide reconnect")
+    assert _commands(demo) == ["oxide volumes", f"oxide reconnect --after-restore {volume.id}"]
 
 
 def test_volumes_with_another_use_or_owner_are_not_reported(demo, shop, volume):

@@ -1,0 +1,1 @@
+"""`oxide volumes`: list a cluster's volumes, and delete unused ones."""
