@@ -30,6 +30,7 @@ from pulumi.provider import Provider
 from pulumi.runtime.proto import provider_pb2_grpc
 
 lazy from oxide_components.cluster.identity import protections
+lazy from oxide_components.cluster.teardown import early_refusal, unguarded_destroy
 
 from .common.process.progress import report_to
 from .common.process.watchdog import watch_engine
@@ -40,7 +41,6 @@ from .engine.run import Run
 from .engine.servicer import Servicer
 lazy from .programs.languages import construct, package_schema
 lazy from .provider.resource_types import LIFE_CYCLES
-lazy from .provider.teardown import early_refusal, unguarded_destroy
 
 _GRPC_OPTIONS: Final = (
     ("grpc.max_receive_message_length", 400 * 1024 * 1024),

@@ -22,6 +22,7 @@ from oxide_components.cluster.bootstrap.bootstrap_props import (
 from oxide_components.cluster.nodes.inputs import ChangeInputs
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.nodes.running_kubernetes import RunningKubernetesProps
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.engine.dependencies import waits_for, without_dependencies
@@ -32,10 +33,7 @@ from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 from oxide_components.provider.bootstrap.bootstrap import Bootstrap
 from oxide_components.provider.nodes.roster import Roster
-from oxide_components.provider.nodes.running_kubernetes import (
-    RunningKubernetes,
-    RunningKubernetesProps,
-)
+from oxide_components.provider.nodes.running_kubernetes import RunningKubernetes
 
 from .api_access import ApiAccess
 from .applications import Applications

@@ -4,8 +4,11 @@ from collections.abc import Iterator
 
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.versions import parse, parse_contract, parse_talos
+from oxide_components.common.process.progress import log_warning
 from oxide_components.errors import WARNING, Problem
-from oxide_components.settings.checks.upgrade_steps import deadline
+from oxide_components.settings.checks.upgrade_steps import (
+    deadline,
+)
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
 from oxide_components.settings.policy import only_warns
 
@@ -45,3 +48,13 @@ def version_warnings(news: IdentityProps) -> Iterator[str]:
 
 def _skew_problems(talos: str, cilium: str, kubernetes: str, *, untested: bool) -> list[Problem]:
     return skew_problems(parse_talos(talos), parse(kubernetes), parse(cilium), untested=untested)
+
+
+def _warn_of_gateway_outage(olds: IdentityProps | None, news: IdentityProps) -> None:
+    """`olds` must be the old inputs: enabling the Gateway API does not update the outputs."""
+    # Earlier releases of Oxide recorded None, with or without the Gateway API.
+    if not (olds and olds.gateway_api != "" and news.gateway_api):
+        return
+    if olds.cilium_version not in ("", news.cilium_version):
+        text = "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s"
+        log_warning(news.urn, f"{text} (docs/upgrades.md#what-can-still-fail)")

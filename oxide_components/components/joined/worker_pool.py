@@ -10,6 +10,7 @@ from oxide_components.cluster.hetzner.ownership import labelled
 from oxide_components.cluster.nodes.inputs import ChangeInputs, WantedSystem
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.cluster.nodes.roster_props import RosterProps
+from oxide_components.cluster.nodes.running_kubernetes import RunningKubernetesProps
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.components.base.part import Part
 from oxide_components.components.guards.update_warnings import with_update_warnings
@@ -26,10 +27,7 @@ from oxide_components.engine.resource import in_this_stack, with_own_provider
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import ConfigError
 from oxide_components.provider.nodes.roster import Roster
-from oxide_components.provider.nodes.running_kubernetes import (
-    RunningKubernetes,
-    RunningKubernetesProps,
-)
+from oxide_components.provider.nodes.running_kubernetes import RunningKubernetes
 from oxide_components.settings.checks.worker_pools import read_pool, read_skipped
 from oxide_components.settings.outputs import after_outputs
 

@@ -18,6 +18,7 @@ from oxide_components.cluster.identity.admin_address import (
     detect_admin_cidrs,
 )
 from oxide_components.cluster.identity.desired_versions import (
+    _warn_of_gateway_outage,
     skew_refusals,
     too_old_refusal,
     version_warnings,
@@ -212,13 +213,3 @@ def _recorded(props: IdentityProps) -> IdentityProps:
     uid = props.uid or secrets.token_hex(8)
     Handovers.of(props).record_uid(uid)
     return replace(props, admin_cidrs=admin_cidrs, uid=uid)
-
-
-def _warn_of_gateway_outage(olds: IdentityProps | None, news: IdentityProps) -> None:
-    """`olds` must be the old inputs: enabling the Gateway API does not update the outputs."""
-    # Earlier releases of Oxide recorded None, with or without the Gateway API.
-    if not (olds and olds.gateway_api != "" and news.gateway_api):
-        return
-    if olds.cilium_version not in ("", news.cilium_version):
-        text = "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s"
-        log_warning(news.urn, f"{text} (docs/upgrades.md#what-can-still-fail)")

@@ -17,6 +17,11 @@ from oxide_components.cluster.nodes.kubernetes_upgrade import (
 )
 from oxide_components.cluster.nodes.loop import await_others
 from oxide_components.cluster.nodes.preview.announcement import Effect, announce
+from oxide_components.cluster.nodes.running_kubernetes import (
+    has_attempt,
+    label_attempt,
+    label_upgrade,
+)
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.common.facts.naming import (
@@ -33,8 +38,6 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem
-
-from .running_kubernetes import has_attempt, label_attempt, label_upgrade
 
 UPGRADE_TIMEOUT_PER_NODE = 600
 """Seconds. talosctl allows five minutes per control plane component and three per kubelet."""

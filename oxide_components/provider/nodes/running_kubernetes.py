@@ -8,47 +8,22 @@ Pulumi saves in every run, and the program reads it through an invoke.
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 import pulumi
-from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained
-from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT
-from oxide_components.clients.talos import etcd
-from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.cluster.access import ClusterAccess
-from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.machine_config.config_diff import api_server_tag
-from oxide_components.cluster.nodes.connection import missing_images_advice
-from oxide_components.common.facts.naming import (
-    LABEL_KUBERNETES,
-    LABEL_KUBERNETES_ATTEMPT,
-    LABEL_ROLE,
-    ROLE_CONTROL_PLANE,
+from oxide_components.cluster.nodes.running_kubernetes import (
+    RunningKubernetesProps,
+    _assumed,
+    _first_start_advice,
+    _oldest_api_server,
 )
-from oxide_components.common.facts.versions import oldest
 from oxide_components.config_commands import set_command
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import dump, is_known, record
+from oxide_components.engine.properties import dump, is_known
 from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError
-
-
-@record
-class RunningKubernetesProps(ClusterAccess):
-    """The desired Kubernetes version of a cluster, and the last observed one."""
-
-    version: str
-    """The desired Kubernetes version, without the `v` prefix."""
-    held: str = ""
-    """Name of the setting that pauses the upgrade, such as `rollout.pause`. Empty if not paused."""
-    running: str = ""
-    """The lowest version that any API server was last seen to run. Empty until it is known."""
 
 
 class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
@@ -115,82 +90,6 @@ class RunningKubernetes(Resource[RunningKubernetesProps], life_cycle=RunningKube
         )
 
 
-def _first_start_advice(cluster: RunningKubernetesProps) -> str:
-    """Only an empty etcd proves that a cluster without an API server has never had one."""
-    if not (cluster.talosconfig and cluster.control_planes):
-        return ""
-    first = cluster.control_planes[0]
-    with Talosctl(cluster.talosconfig) as talosctl:
-        machine = TalosNode(talosctl, first.name, first.private_address, [first])
-        is_empty = etcd.member_status(talosctl, first).is_empty
-        return missing_images_advice(machine) if is_empty else ""
-
-
 def _adds_control_plane(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> bool:
     """A new API server must not be older than those that a user has upgraded with talosctl."""
     return is_known(news.control_planes) and len(news.control_planes) > len(olds.control_planes)
-
-
-def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
-    """Return the reachable API servers' lowest version, or the desired one for a new cluster."""
-    if not (props.talosconfig and is_known(props.talosconfig)):
-        return None
-    names = {endpoint.name for endpoint in props.control_planes}
-    with suppress(OxideError):
-        names = set(Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT).with_server(names))
-    if is_new and not names:
-        return props.version
-    tags = []
-    with Talosctl(props.talosconfig) as talosctl:
-        for endpoint in (endpoint for endpoint in props.control_planes if endpoint.name in names):
-            with suppress(OxideError):
-                node = TalosNode(talosctl, endpoint.name, endpoint.private_address, [endpoint])
-                tags.append(api_server_tag(node.config(QUICK_API_TIMEOUT)))
-    return _oldest(tags)
-
-
-def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
-    """Return the Kubernetes version for new servers when no control plane responds."""
-    with suppress(OxideError):
-        servers = _servers(news)
-        if not (servers or olds.held or news.held):
-            # No control plane has a server, so etcd may be restored from a snapshot. Use the last
-            # desired version, so that the API servers are not older than those that wrote the data.
-            return olds.version
-        # Prefer the servers' labels: the last run may have upgraded the cluster after it had
-        # recorded `running`.
-        labelled = (server.labels.get(LABEL_KUBERNETES, "") for server in servers)
-        return _oldest(labelled) or olds.running
-    return olds.running
-
-
-def has_attempt(cluster: ClusterAccess) -> bool:
-    """Return whether Oxide has begun an upgrade, and has not finished it."""
-    return any(LABEL_KUBERNETES_ATTEMPT in server.labels for server in _servers(cluster))
-
-
-def label_attempt(cluster: ClusterAccess, version: str) -> None:
-    """Record an upgrade before it begins. Unlike the state, a label survives a killed run."""
-    with explained(f"label {LABEL_KUBERNETES_ATTEMPT}"):
-        for server in _servers(cluster):
-            server.update(labels={**server.labels, LABEL_KUBERNETES_ATTEMPT: version})
-
-
-def label_upgrade(cluster: ClusterAccess, version: str) -> None:
-    """Replace the attempt on the control planes' servers with the version that was reached."""
-    with explained(f"label {LABEL_KUBERNETES}"):
-        for server in _servers(cluster):
-            labels = {**server.labels, LABEL_KUBERNETES: version}
-            labels.pop(LABEL_KUBERNETES_ATTEMPT, None)
-            if labels != server.labels:
-                server.update(labels=labels)
-
-
-def _servers(cluster: ClusterAccess) -> list[BoundServer]:
-    servers = Project.of(cluster.run, cluster.cluster_name, LOOKUP_TIMEOUT).by_node().values()
-    return [server for server in servers if server.labels.get(LABEL_ROLE) == ROLE_CONTROL_PLANE]
-
-
-def _oldest(tags: Iterable[str]) -> str | None:
-    version = oldest(tags)
-    return str(version) if version else None

@@ -12,9 +12,9 @@ from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.state import stack_objects
 from oxide_components.cluster.state.records import ServerNetworkRecord
+from oxide_components.cluster.teardown import unguarded_destroy
 from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
-from oxide_components.provider.teardown import unguarded_destroy
 from oxide_components.provider.teardown.destroy_guard import DestroyGuardLifeCycle
 from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fakes.pulumi.engine_command import set_engine_command

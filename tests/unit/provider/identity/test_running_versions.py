@@ -4,10 +4,8 @@ from typing import Any
 
 import pytest
 
-from oxide_components.provider.identity.running_versions import (
-    RunningVersionsLifeCycle,
-    RunningVersionsProps,
-)
+from oxide_components.cluster.identity.running_versions import RunningVersionsProps
+from oxide_components.provider.identity.running_versions import RunningVersionsLifeCycle
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.kubernetes.stored_objects import APPS, StoredObjects
 

@@ -13,17 +13,14 @@ from pathlib import Path
 from oxide_components.cluster.state.records import ApiGateRecord, CleanupRecord, GuardRecord
 from oxide_components.cluster.state.stack_objects import StackState, read_stack_state
 from oxide_components.cluster.storage.kept_volumes import withdrawn_deletion_refusal
-from oxide_components.cluster.teardown.obstacles import (
-    DestroyGuardProps,
-    destroy_refusal,
-    with_state_advice,
-)
-from oxide_components.cluster.teardown.own_providers import own_provider_refusal
 from oxide_components.common.formats.project_file import always_refreshes
 from oxide_components.common.formats.urns import is_in_oxide
 from oxide_components.engine.command_line import EngineCommand, engine_command
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
+
+from .obstacles import DestroyGuardProps, destroy_refusal, with_state_advice
+from .own_providers import own_provider_refusal
 
 
 def check_destroy(provider_urn: str, run: Run) -> None:

@@ -10,11 +10,12 @@ from contextlib import suppress
 
 from oxide_components.clients.hetzner import api
 from oxide_components.cluster.state.stack_objects import StackState, read_stack_state
-from oxide_components.cluster.teardown.missing_objects import missing_objects
-from oxide_components.cluster.teardown.obstacles import DestroyGuardProps
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.properties import Properties
 from oxide_components.errors import OxideError
+
+from .missing_objects import missing_objects
+from .obstacles import DestroyGuardProps
 
 
 class UnguardedDestroy:
