@@ -11,7 +11,7 @@ from oxide_components.clients.talos.talosctl import write_private
 from oxide_components.cluster.machine_config.config_masks import Masks, plain_diff
 from oxide_components.cluster.machine_config.volume_changes import for_running_node
 from oxide_components.cluster.state.recorded_secrets import secret_patches
-from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.records import KubernetesVersionRecord
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.components.machine_config.dry_run import DesiredConfig, receiving
@@ -96,13 +96,11 @@ def dry_run(pulumi: PulumiCli) -> DryRun:
             "the program declares no Oxide nodes; run this command in the Pulumi project of a "
             "cluster"
         )
-    upgrades = {
-        step.wanted["cluster_name"]: step.wanted["version"]
-        for step in preview.of(ResourceType.KUBERNETES_VERSION)
-        if step.op == "update"
-        and not step.wanted.get("held")
-        and step.wanted.get("version") != step.recorded.get("version")
-    }
+    upgrades = {}
+    for step in preview.of(KubernetesVersionRecord.type_token):
+        old, new = step.old(KubernetesVersionRecord), step.new(KubernetesVersionRecord)
+        if step.op == "update" and not new.held and new.version != old.version:
+            upgrades[new.cluster_name] = new.version
     secrets = stack_secrets(pulumi).with_marked(received.secrets)
     return DryRun(sorted(received.configs, key=_order), secrets, upgrades)
 

@@ -1,12 +1,22 @@
-"""Checks the desired Talos, Kubernetes and Cilium versions of a cluster."""
+"""Chooses and checks the desired Talos, Kubernetes and Cilium versions of a cluster."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from oxide_components.common.facts import versions
-from oxide_components.common.facts.versions import parse, parse_contract, parse_talos
-from oxide_components.common.process.progress import log_warning
+from oxide_components.common.facts.versions import (
+    DEFAULT_CILIUM_VERSION,
+    DEFAULT_KUBERNETES_VERSION,
+    DEFAULT_TALOS_VERSION,
+    contract_of,
+    parse,
+    parse_contract,
+    parse_talos,
+)
 from oxide_components.errors import WARNING, Problem
 from oxide_components.settings.checks.upgrade_steps import (
+    VERSION_SETTINGS,
+    cilium_step_problem,
     deadline,
 )
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
@@ -15,7 +25,44 @@ from oxide_components.settings.policy import only_warns
 from .props import IdentityProps
 
 
-def too_old_refusal(news: IdentityProps) -> str | None:
+def with_default_versions(olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
+    """Fill in what is not set from the state, or with the default for a new cluster."""
+    recorded = olds.versions if olds else ("", "", "")
+    at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION
+    talos, cilium, kubernetes = (
+        new or old or default
+        for new, old, default in zip(news.versions, recorded, at_creation, strict=True)
+    )
+    chosen = zip(VERSION_SETTINGS, news.versions, (talos, cilium, kubernetes), strict=True)
+    return replace(
+        news,
+        unpinned={setting: used for setting, given, used in chosen if not given} or None,
+        talos_version=talos,
+        cilium_version=cilium,
+        kubernetes_version=kubernetes,
+        contract=(olds and olds.contract) or contract_of(talos),
+    )
+
+
+def has_new_versions(olds: IdentityProps | None, news: IdentityProps) -> bool:
+    return olds is None or olds.versions != news.versions
+
+
+def version_refusals(olds: IdentityProps | None, news: IdentityProps) -> list[str]:
+    if too_old := _too_old_refusal(news):
+        return [too_old]
+    # Check compatibility only for a new cluster or when a version changes, so that an existing
+    # cluster can always keep its versions.
+    if not has_new_versions(olds, news):
+        return []
+    problems = _skew_problems(*news.versions, untested=news.untested_versions)
+    refusals = [problem.text() for problem in problems]
+    if olds and (step := cilium_step_problem(olds.cilium_version, news.cilium_version)):
+        refusals.append(f"oxide:cilium.version: {step}")
+    return refusals
+
+
+def _too_old_refusal(news: IdentityProps) -> str | None:
     version = parse_talos(news.talos_version)
     oldest = parse_contract(news.contract)
     if version is None or oldest is None or version.series >= oldest:
@@ -24,11 +71,6 @@ def too_old_refusal(news: IdentityProps) -> str | None:
         f"oxide:talosVersion: {news.talos_version} cannot read the cluster's machine configs, "
         f"which have the format of Talos {news.contract}; use {news.contract}.0 or newer"
     )
-
-
-def skew_refusals(news: IdentityProps) -> list[str]:
-    problems = _skew_problems(*news.versions, untested=news.untested_versions)
-    return [problem.text() for problem in problems]
 
 
 @only_warns
@@ -50,11 +92,14 @@ def _skew_problems(talos: str, cilium: str, kubernetes: str, *, untested: bool) 
     return skew_problems(parse_talos(talos), parse(kubernetes), parse(cilium), untested=untested)
 
 
-def _warn_of_gateway_outage(olds: IdentityProps | None, news: IdentityProps) -> None:
+def gateway_outage_warning(olds: IdentityProps | None, news: IdentityProps) -> str | None:
     """`olds` must be the old inputs: enabling the Gateway API does not update the outputs."""
     # Earlier releases of Oxide recorded None, with or without the Gateway API.
     if not (olds and olds.gateway_api != "" and news.gateway_api):
-        return
-    if olds.cilium_version not in ("", news.cilium_version):
-        text = "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s"
-        log_warning(news.urn, f"{text} (docs/upgrades.md#what-can-still-fail)")
+        return None
+    if olds.cilium_version in ("", news.cilium_version):
+        return None
+    return (
+        "the new Cilium version restarts Envoy, so Gateways can be down for 10 to 40 s "
+        "(docs/upgrades.md#what-can-still-fail)"
+    )

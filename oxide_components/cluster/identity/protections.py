@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_network
 from itertools import product
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.cluster.addons.metadata_policy import METADATA_ADDRESS
@@ -31,11 +31,9 @@ from oxide_components.settings.patches.patch_protections import (
 )
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
+lazy from oxide_components.settings.schema.settings import Settings
 
-if TYPE_CHECKING:
-    from oxide_components.settings.schema.settings import Settings
-
-Comparison = Callable[[Any, Any], str | None]
+type Comparison = Callable[[Any, Any], str | None]
 """Takes an input's old and new value. Returns the value to show if the protection is lost."""
 
 

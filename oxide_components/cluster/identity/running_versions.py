@@ -31,7 +31,7 @@ class RunningVersionsProps(Properties):
     running: Versions | None = None
 
 
-def _observed(props: RunningVersionsProps, *, is_finished: bool = False) -> Versions | None:
+def observed_versions(props: RunningVersionsProps, *, is_finished: bool = False) -> Versions | None:
     """Return the running versions, or the last observed ones if the API is unreachable."""
     desired = props.desired
     last = props.running

@@ -38,7 +38,7 @@ class RunningKubernetesProps(ClusterAccess):
     """The lowest version that any API server was last seen to run. Empty until it is known."""
 
 
-def _first_start_advice(cluster: RunningKubernetesProps) -> str:
+def first_start_advice(cluster: RunningKubernetesProps) -> str:
     """Only an empty etcd proves that a cluster without an API server has never had one."""
     if not (cluster.talosconfig and cluster.control_planes):
         return ""
@@ -49,7 +49,7 @@ def _first_start_advice(cluster: RunningKubernetesProps) -> str:
         return missing_images_advice(machine) if is_empty else ""
 
 
-def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
+def oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | None:
     """Return the reachable API servers' lowest version, or the desired one for a new cluster."""
     if not (props.talosconfig and is_known(props.talosconfig)):
         return None
@@ -67,7 +67,7 @@ def _oldest_api_server(props: RunningKubernetesProps, *, is_new: bool) -> str | 
     return _oldest(tags)
 
 
-def _assumed(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
+def assumed_version(olds: RunningKubernetesProps, news: RunningKubernetesProps) -> str:
     """Return the Kubernetes version for new servers when no control plane responds."""
     with suppress(OxideError):
         servers = _servers(news)

@@ -7,8 +7,6 @@ from oxide_components.engine.command_line import EngineCommand, matches_urn
 from .resource import RecordedResource
 from .state import State
 
-StateResource = RecordedResource
-
 
 @dataclass(frozen=True)
 class DeletionScope:

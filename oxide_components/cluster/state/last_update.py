@@ -65,4 +65,4 @@ def _error(resource: RecordedResource) -> str:
 
 
 def _name(resource: RecordedResource) -> str:
-    return resource.node_name or resource.name
+    return str(resource.node_name or resource.name)

@@ -49,6 +49,20 @@ class Step:
         is_skipped = self.is_retained or self.is_deleted_with
         return (self.op == "delete" or self.is_replacement) and not is_skipped
 
+    @property
+    def object_name(self) -> str:
+        """The name at Hetzner or in Kubernetes. Empty if it is missing or unknown."""
+        values = self.wanted or self.recorded
+        metadata = values.get("metadata")
+        name = metadata.get("name") if isinstance(metadata, Mapping) else values.get("name")
+        return name if isinstance(name, str) and is_known(name) else ""
+
+    def old[R: RecordedResource](self, kind: type[R]) -> R:
+        return kind.of_outputs("", self.kind, self.recorded)
+
+    def new[R: RecordedResource](self, kind: type[R]) -> R:
+        return kind.of_outputs("", self.kind, self.wanted)
+
     def both[P](self, kind: type[P]) -> tuple[P | None, P | None]:
         """
         Return the resource's old and new properties as instances of the dataclass `kind`.

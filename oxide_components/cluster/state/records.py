@@ -45,6 +45,7 @@ class OxideRecord(RecordedResource):
     node_profiles: str = from_input("node_profiles", "")
     """The patches of each kind of node, compressed."""
     snapshot_directory: str = from_input("etcd_snapshot_directory", "")
+    restore_from: str = from_input("restore_from", "")
     was_interrupted: bool = from_output(INTERRUPTED, False)
 
 
@@ -88,7 +89,6 @@ class RotationPassRecord(RecordedResource):
 
 class BootstrapRecord(OxideRecord):
     type_token = ResourceType.BOOTSTRAP
-    restore_from: str = from_input("restore_from", "")
 
 
 class ConfigCheckRecord(OxideRecord):
@@ -231,6 +231,7 @@ class HetznerRecord(RecordedResource):
 
 class ServerRecord(HetznerRecord):
     type_token = api.SERVER
+    location: str = from_input("location", "")
     public_address: str = from_output("ipv4Address", "")
 
 

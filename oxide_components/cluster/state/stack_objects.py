@@ -31,10 +31,6 @@ from .state import State
 
 _TIMEOUT: Final = 60.0
 
-CLOUD_CLEANUP: Final = "oxide:index:CloudCleanup"
-DESTROY_GUARD: Final = "oxide:index:DestroyGuard"
-PASSPHRASE: Final = "oxide:index:Passphrase"
-
 
 @dataclass(frozen=True)
 class StackObjects:

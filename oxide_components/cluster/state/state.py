@@ -81,13 +81,7 @@ class State:
     def first[R: RecordedResource](self, kind: type[R], *, cluster: str | None = None) -> R | None:
         return next(iter(self.of(kind, cluster=cluster)), None)
 
-    @overload
-    def sibling[R: RecordedResource](self, urn: str | None, kind: type[R]) -> R | None: ...
-
-    @overload
-    def sibling(self, urn: str | None, kind: str) -> RecordedResource | None: ...
-
-    def sibling(self, urn: str | None, kind: Any) -> Any:
+    def sibling[R: RecordedResource](self, urn: str | None, kind: type[R]) -> R | None:
         """Return the resource of a type that has the same parent as `urn`."""
         if (resource := self.get(urn)) is None:
             return None

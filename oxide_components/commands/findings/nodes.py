@@ -99,7 +99,7 @@ def _lost_admin_cidrs(survey: Survey) -> list[str]:
 
 def _to_talos(rules: Iterable[tuple[str | None, Sequence[str] | None]]) -> set[str]:
     matching = (cidrs for port, cidrs in rules if covers_port(port or "", TALOS_API_PORT))
-    return {cidr for cidrs in matching for cidr in cidrs or ()}
+    return {*(cidrs or ()) for cidrs in matching}
 
 
 def secret_findings(survey: Survey) -> Iterator[Finding]:

@@ -13,6 +13,7 @@ from oxide_components.cluster.nodes.preview.announcement import Effect
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.cluster.state.clusters import apis_of
 from oxide_components.cluster.state.preview import Preview, Step
+from oxide_components.cluster.state.records import OxideRecord, ServerRecord
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.cluster.state.state import State
 from oxide_components.commands.advice import for_stack
@@ -146,7 +147,7 @@ def _is_change(step: Step) -> bool:
     Oxide contacts. They count only if a restore from an etcd snapshot is configured.
     """
     if step.op == "update" and step.kind in (ResourceType.API_GATE, ResourceType.BOOTSTRAP):
-        return bool(step.wanted.get("restore_from"))
+        return bool(step.new(OxideRecord).restore_from)
     return step.op not in _NO_CHANGE and step.kind not in _COMPANIONS
 
 
@@ -169,8 +170,8 @@ def _amounts(
     known = [cost for cost in costs if cost]
     if len(known) < len(costs):
         return None, None, None
-    prices = {k: v for facts in preview.facts.values() for k, v in facts.get("prices", {}).items()}
-    counted = {name for cost in known for name in cost["nodes"]}
+    prices = {**facts.get("prices", {}) for facts in preview.facts.values()}
+    counted = {*cost["nodes"] for cost in known}
 
     def extra(node: NodeProps | None, latest: NodeProps | None) -> float:
         """
@@ -183,7 +184,8 @@ def _amounts(
         if node is None or node.node_name in counted:
             return 0
         server = preview.steps[(latest or node).server_urn]
-        return float(prices[f"{node.server_type} {(server.wanted or server.recorded)['location']}"])
+        location = server.new(ServerRecord).location or server.old(ServerRecord).location
+        return float(prices[f"{node.server_type} {location}"])
 
     try:
         rows = [(extra(old, new), extra(new, new), extra(new, new)) for old, new in nodes]

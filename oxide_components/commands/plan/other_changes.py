@@ -10,8 +10,8 @@ from typing import Final
 
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.cluster.state.preview import Step
+from oxide_components.cluster.state.records import AutoscaledPoolRecord, BootstrapRecord
 from oxide_components.cluster.state.resource_types import ResourceType
-from oxide_components.engine.properties import is_known
 
 _NOUNS: Final = {
     ResourceType.GATEWAY_API: "Gateway API CRDs",
@@ -49,8 +49,7 @@ def other_changes(changed: Mapping[str, Step], nodes: Collection[str]) -> list[O
 
 
 def _is_in_table(step: Step, nodes: Collection[str]) -> bool:
-    name = (step.wanted or step.recorded).get("name")
-    return step.kind == SERVER and step.op != "update" and name in nodes
+    return step.kind == SERVER and step.op != "update" and step.object_name in nodes
 
 
 def with_creations_counted(changes: Sequence[OtherChange]) -> list[str]:
@@ -64,7 +63,7 @@ def with_creations_counted(changes: Sequence[OtherChange]) -> list[str]:
 
 def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
     for urn, step in changed.items():
-        if step.kind == ResourceType.BOOTSTRAP and step.wanted.get("restore_from"):
+        if step.kind == ResourceType.BOOTSTRAP and step.new(BootstrapRecord).restore_from:
             yield OtherChange("restore etcd from the snapshot if etcd has no data")
         elif (step.kind, step.op) == (ResourceType.RELEASE_DRIFT, "update"):
             yield OtherChange("repair Helm releases that were changed outside Pulumi")
@@ -73,7 +72,8 @@ def _changes(changed: Mapping[str, Step]) -> Iterator[OtherChange]:
                 "update the credentials (CA rotation or renewal of client certificates)"
             )
         elif (step.kind, step.op) == (ResourceType.AUTOSCALED_POOL, "delete"):
-            yield OtherChange(f"delete autoscaled pool {step.recorded['pool']} with its nodes")
+            pool = step.old(AutoscaledPoolRecord).pool
+            yield OtherChange(f"delete autoscaled pool {pool} with its nodes")
         elif step.unknown_with and step.op == "delete":
             yield OtherChange(f"unknown changes of {step.unknown_with}")
         elif noun := noun_of(step.kind):
@@ -107,10 +107,7 @@ def _name(urn: str, step: Step) -> str:
     If that name is missing or unknown, return the Pulumi name for a resource that the user
     declared, and "" for a resource inside an Oxide component.
     """
-    values = step.wanted or step.recorded
-    metadata = values.get("metadata")
-    name = metadata.get("name") if isinstance(metadata, Mapping) else values.get("name")
-    if isinstance(name, str) and is_known(name):
-        return name
+    if step.object_name:
+        return step.object_name
     _, _, types, resource_name = urn.split("::", 3)
     return "" if "oxide:index:" in types else resource_name

@@ -3,6 +3,7 @@
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.clients.pulumi_errors import PulumiError
 from oxide_components.cluster.state.preview import Preview, read
+from oxide_components.cluster.state.records import ServerRecord
 from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.naming import PLAN_DATA
@@ -20,5 +21,5 @@ def next_run(pulumi: PulumiCli, *, refresh: bool = False) -> Preview:
         if not (error.output.startswith("{") and (preview := read(error.output)).refusals):
             raise
     # The state does not have the names of new servers yet.
-    allow(strings_in([step.wanted.get("name") for step in preview.of(SERVER)]))
+    allow(strings_in([step.new(ServerRecord).hetzner_name for step in preview.of(SERVER)]))
     return preview

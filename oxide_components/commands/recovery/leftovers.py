@@ -20,7 +20,7 @@ def remove_leftovers(state: State, *, quietly: bool = False) -> None:
     parents = {tempfile.gettempdir(), ".", BackupSettings().directory}
     named = {resource.read_as(OxideRecord).snapshot_directory for resource in state.resources}
     parents |= named - {""}
-    removed = [directory for parent in sorted(parents) for directory in remove_abandoned(parent)]
+    removed = [*remove_abandoned(parent) for parent in sorted(parents)]
     removed += _remove_credentials(json.dumps(state.export))
     if removed and not quietly:
         print(

@@ -84,7 +84,7 @@ def hide_stack_secrets(pulumi: PulumiCli, *, needs_config: bool) -> None:
 
 
 def _with_parts(texts: Iterable[str]) -> set[str]:
-    return {part for text in texts for part in parts_of(text)}
+    return {*parts_of(text) for text in texts}
 
 
 def _own_helm_values() -> set[str]:

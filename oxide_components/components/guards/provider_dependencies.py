@@ -63,7 +63,7 @@ class _ComponentTree:
         """Wait for all resources of the components, and return those that the state has."""
         # Unlike an unknown ID, the state gives the preview and the update the same answer.
         state = await recorded_state()
-        resources = [resource for component in components for resource in self._below(component)]
+        resources = [*self._below(component) for component in components]
         urns = {resource: await resource.urn.future() for resource in resources}
         recorded = [resource for resource in resources if urns[resource] in state]
         # Until a cluster is complete, `--continue-on-error` must skip the provider after a failure.

@@ -18,10 +18,11 @@ from oxide_components.cluster.identity.admin_address import (
     detect_admin_cidrs,
 )
 from oxide_components.cluster.identity.desired_versions import (
-    _warn_of_gateway_outage,
-    skew_refusals,
-    too_old_refusal,
+    gateway_outage_warning,
+    has_new_versions,
+    version_refusals,
     version_warnings,
+    with_default_versions,
 )
 from oxide_components.cluster.identity.props import IdentityProps
 from oxide_components.cluster.identity.recorded_defaults import recorded_defaults
@@ -42,20 +43,12 @@ from oxide_components.cluster.machine_config.config_validation import (
     with_validation_state,
 )
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.common.facts.versions import (
-    DEFAULT_CILIUM_VERSION,
-    DEFAULT_KUBERNETES_VERSION,
-    DEFAULT_TALOS_VERSION,
-    contract_of,
-)
 from oxide_components.common.mocked import required
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
 from oxide_components.settings.checks.upgrade_steps import (
-    VERSION_SETTINGS,
-    cilium_step_problem,
     newer_versions,
 )
 from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
@@ -70,21 +63,8 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
     """
 
     def with_defaults(self, olds: IdentityProps | None, news: IdentityProps) -> IdentityProps:
-        """Fill in what is not set from the state, or with the default for a new cluster."""
-        recorded = olds.versions if olds else ("", "", "")
-        at_creation = DEFAULT_TALOS_VERSION, DEFAULT_CILIUM_VERSION, DEFAULT_KUBERNETES_VERSION
-        talos, cilium, kubernetes = (
-            new or old or default
-            for new, old, default in zip(news.versions, recorded, at_creation, strict=True)
-        )
-        chosen = zip(VERSION_SETTINGS, news.versions, (talos, cilium, kubernetes), strict=True)
         filled = replace(
-            news,
-            unpinned={setting: used for setting, given, used in chosen if not given} or None,
-            talos_version=talos,
-            cilium_version=cilium,
-            kubernetes_version=kubernetes,
-            contract=(olds and olds.contract) or contract_of(talos),
+            with_default_versions(olds, news),
             first_generation=olds.first_generation if olds else news.generation,
             decided_defaults=SAFE_DEFAULTS,
         )
@@ -96,20 +76,14 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
             Handovers.of(news).record_uid(olds.uid)
         reasons = [change_refusal(olds, news), lower_generation(olds, news)] if olds else []
         reasons.append(omitted_pools_refusal(olds, news))
-        if too_old := too_old_refusal(news):
-            reasons.append(too_old)
-        elif olds is None or olds.versions != news.versions:
-            # Check compatibility only for a new cluster or when a version changes, so that an
-            # existing cluster can always keep its versions.
-            reasons += skew_refusals(news)
-            if olds and (step := cilium_step_problem(olds.cilium_version, news.cilium_version)):
-                reasons.append(f"oxide:cilium.version: {step}")
+        reasons += version_refusals(olds, news)
+        if has_new_versions(olds, news) and not any(reasons):
             # Check that a suitable talosctl is available before any billed server is created.
-            if not any(reasons):
-                reasons.append(client_problem(news.talos_version))
+            reasons.append(client_problem(news.talos_version))
         if not any(reasons):
             reasons += config_refusals(olds, news)
-            _warn_of_gateway_outage(olds, news)
+            if warning := gateway_outage_warning(olds, news):
+                log_warning(news.urn, warning)
         reasons += need_refusals(olds, news)
         if olds is None:
             reasons.append(

@@ -19,7 +19,7 @@ import pulumi
 from oxide_components.cluster.identity.running_versions import (
     RunningVersionsProps,
     Versions,
-    _observed,
+    observed_versions,
 )
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.engine.dependencies import without_dependencies
@@ -60,7 +60,7 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
             was_desired = replace(
                 news, desired={**news.desired, "cilium": (olds or news).desired["cilium"]}
             )
-            news = replace(news, running=_observed(was_desired))
+            news = replace(news, running=observed_versions(was_desired))
         self._checked[news.urn] = news.running or news.desired
         return news
 
@@ -74,7 +74,7 @@ class RunningVersionsLifeCycle(LifeCycle[RunningVersionsProps]):
         """
         known = self._checked.get(props.urn)
         if props.kubeconfig:
-            known = _observed(replace(props, running=known), is_finished=known is not None)
+            known = observed_versions(replace(props, running=known), is_finished=known is not None)
         return dict(known or {})
 
 

@@ -15,9 +15,9 @@ import pulumi
 
 from oxide_components.cluster.nodes.running_kubernetes import (
     RunningKubernetesProps,
-    _assumed,
-    _first_start_advice,
-    _oldest_api_server,
+    assumed_version,
+    first_start_advice,
+    oldest_api_server,
 )
 from oxide_components.config_commands import set_command
 from oxide_components.engine.dependencies import without_dependencies
@@ -42,8 +42,8 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
         if olds and olds.version == running == news.version and not _adds_control_plane(olds, news):
             seen: str | None = running
         else:
-            seen = _oldest_api_server(news, is_new=not olds)
-        self._checked[news.urn] = seen or (olds and _assumed(olds, news)) or news.version
+            seen = oldest_api_server(news, is_new=not olds)
+        self._checked[news.urn] = seen or (olds and assumed_version(olds, news)) or news.version
         return replace(news, running=seen or running)
 
     def check(
@@ -53,7 +53,7 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
         if olds is None or not is_known(news.version) or not news.running:
             return []
         is_new = news.version not in (olds.version, news.running)
-        if not (is_new and (advice := _first_start_advice(olds))):
+        if not (is_new and (advice := first_start_advice(olds))):
             return []
         revert = set_command("kubernetesVersion", news.running)
         return [
@@ -64,7 +64,7 @@ class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):
 
     def call(self, props: RunningKubernetesProps) -> dict[str, Any]:
         # Query the cluster if `--target` made Pulumi skip this resource's `check`.
-        version = self._checked.get(props.urn) or _oldest_api_server(props, is_new=False)
+        version = self._checked.get(props.urn) or oldest_api_server(props, is_new=False)
         return {"version": version or props.version}
 
 

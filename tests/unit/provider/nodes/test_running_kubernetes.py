@@ -86,8 +86,8 @@ def test_without_control_plane_servers_the_version_comes_from_the_last_run(
     this_run: dict[str, str],
     version: str,
 ) -> None:
-    monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: None)
-    monkeypatch.setattr(running_kubernetes, "_servers", lambda _: [])
+    monkeypatch.setattr(running_kubernetes, "oldest_api_server", lambda *_, **__: None)
+    monkeypatch.setattr("oxide_components.cluster.nodes.running_kubernetes._servers", lambda _: [])
     life_cycle = DictLifeCycle(RunningKubernetesLifeCycle())
     inputs = {"cluster_name": "demo", "version": NEW}
 
@@ -124,7 +124,7 @@ def test_a_new_version_is_rejected_only_if_the_first_one_cannot_start(
     }
     write_talosctl(tmp_path, {"10.0.0.11": responses})
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    monkeypatch.setattr(running_kubernetes, "_oldest_api_server", lambda *_, **__: OLD)
+    monkeypatch.setattr(running_kubernetes, "oldest_api_server", lambda *_, **__: OLD)
     first = {"name": "demo-cp-1", "private_address": "10.0.0.11", "public_address": "192.0.2.1"}
     inputs = {"cluster_name": "demo", "talosconfig": "{}", "control_planes": [first]}
 
