@@ -198,7 +198,7 @@ def provider_id_findings(survey: Survey) -> Iterator[Finding]:
 def taint_findings(survey: Survey) -> Iterator[Finding]:
     for report in survey.nodes:
         node = report.observed.node
-        is_tainted = node and any(taint["key"] == _OUT_OF_SERVICE for taint in node.taints)
+        is_tainted = node and node.has_taint(_OUT_OF_SERVICE)
         if is_tainted and report.is_ready and not report.is_stopped:
             problem = "is Ready, but runs no ordinary pods: it is marked as out of service"
             command = f"kubectl taint node {report.name} {_OUT_OF_SERVICE}-"

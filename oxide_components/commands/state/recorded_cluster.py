@@ -113,10 +113,6 @@ class RecordedCluster:
         """New code uses `own.of`."""
         return [one.inputs for one in self.own.of(kind if ":" in kind else TYPE_PREFIX + kind)]
 
-    def results(self, kind: str) -> list[Mapping[str, Any]]:
-        """New code uses `own.of`."""
-        return [one.outputs for one in self.own.of(kind if ":" in kind else TYPE_PREFIX + kind)]
-
     @property
     def is_rotating(self) -> bool:
         """Whether a rotation of the CAs has started and is not complete."""
