@@ -30,6 +30,7 @@ from oxide_components.settings.cost import Span
 
 from .claims import claim_losses
 from .drains import drain_obstacles
+from .empty_claims import empty_claims
 from .markdown import code_block, inline, table
 from .node_steps import READERS, NodeStep, node_steps
 from .other_changes import OtherChange, other_changes, with_creations_counted
@@ -81,7 +82,7 @@ class Plan:
     has_changes: bool = False
     nodes: Sequence[NodeStep] = ()
     claims: Sequence[str] = ()
-    """One line for each PVC that is or may be deleted or replaced, with the fate of its volume."""
+    """One line for each PVC that is or may be deleted, replaced, or created without its volume."""
     minutes: int = 0
     """Estimated duration of the node changes, in minutes."""
     obstacles: Sequence[str] = ()
@@ -367,7 +368,8 @@ def _with_observations(next_plan: Plan, preview: Preview, pulumi: PulumiCli) -> 
     state = initial_state(pulumi)
     apis = dict(apis_of(state, QUICK_API_TIMEOUT))
     obstacles = [*_other_runs(state, pulumi), *_drain_problems(apis, next_plan.nodes, preview)]
-    return replace(next_plan, obstacles=obstacles, claims=claim_losses(preview, apis.values()))
+    claims = [*claim_losses(preview, apis.values()), *empty_claims(preview, pulumi)]
+    return replace(next_plan, obstacles=obstacles, claims=claims)
 
 
 def _other_runs(state: State, pulumi: PulumiCli) -> Iterator[str]:

@@ -1,15 +1,11 @@
-"""Decides whether a new object would get an empty volume instead of one that waits for it."""
+"""Refuses a new object that would get an empty volume instead of one from before a restore."""
 
-import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-import pulumi
-
-from oxide_components.cluster.storage.labels import GENERATED_SUFFIX
+from oxide_components.cluster.storage.new_objects import NewObject
 from oxide_components.cluster.storage.waiting_volumes import WaitingVolume
-from oxide_components.common.formats.paths import list_at, value_at
 
 _OTHER_NAME: Final = (
     "Pulumi would generate a new name for {resource}, which would then get an empty volume instead "
@@ -33,39 +29,20 @@ class Refusal:
     stops_preview: bool
 
 
-def claim_pattern(args: pulumi.ResourceHookArgs) -> re.Pattern[str] | None:
-    """Match the `namespace/name` of the PVCs that this resource had. Group 1 is its old name."""
-    inputs = args.new_inputs
-    name = re.escape(str(value_at(inputs, "metadata.name")))
-    if _is_generated(args):
-        name = re.escape(args.name) + GENERATED_SUFFIX
-    namespace = re.escape(str(value_at(inputs, "metadata.namespace") or "default"))
-    match args.type:
-        case "kubernetes:core/v1:PersistentVolumeClaim":
-            return re.compile(f"{namespace}/({name})")
-        case "kubernetes:apps/v1:StatefulSet":
-            templates = list_at(inputs, "spec.volumeClaimTemplates")
-            stems = [re.escape(str(value_at(entry, "metadata.name"))) for entry in templates]
-            return re.compile(rf"{namespace}/(?:{'|'.join(stems)})-({name})-\d+") if stems else None
-        case "kubernetes:core/v1:Namespace" if _is_generated(args):
-            return re.compile(f"({name})/.+")
-    return None
-
-
-def claim_refusal(
-    args: pulumi.ResourceHookArgs, pattern: re.Pattern[str], volumes: Sequence[WaitingVolume]
-) -> Refusal | None:
+def claim_refusal(new: NewObject, volumes: Sequence[WaitingVolume]) -> Refusal | None:
+    if (pattern := new.claim_pattern) is None:
+        return None
     matches = {volume: match for volume in volumes if (match := pattern.fullmatch(volume.claim))}
-    if matches and _is_generated(args):
+    if matches and new.is_generated:
         names = " or ".join(sorted({f"`{match[1]}`" for match in matches.values()}))
-        text = _OTHER_NAME.format(volumes=_described(matches), resource=args.name, names=names)
+        text = _OTHER_NAME.format(volumes=_described(matches), resource=new.name, names=names)
         return Refusal(f"{text}. {_START_EMPTY}", stops_preview=True)
     reserved = {volume.claim for volume in volumes if volume.is_reserved}
     if unreserved := [volume for volume in matches if volume.claim not in reserved]:
         ids = {volume.claim: str(volume.id) for volume in unreserved}
         # Only the user can choose between several volumes of one PVC.
         chosen = " ".join(ids.values()) if len(ids) == len(unreserved) else "ID"
-        text = _UNRESERVED.format(volumes=_described(unreserved), resource=args.name, ids=chosen)
+        text = _UNRESERVED.format(volumes=_described(unreserved), resource=new.name, ids=chosen)
         # The update has to start, because it creates the StorageClass that the PV needs.
         return Refusal(f"{text}. {_START_EMPTY}", stops_preview=False)
     return None
@@ -73,8 +50,3 @@ def claim_refusal(
 
 def _described(volumes: Iterable[WaitingVolume]) -> str:
     return ", ".join(f"volume {volume.id} of PVC {volume.claim}" for volume in volumes)
-
-
-def _is_generated(args: pulumi.ResourceHookArgs) -> bool:
-    annotations = value_at(args.new_inputs, "metadata.annotations")
-    return isinstance(annotations, dict) and "pulumi.com/autonamed" in annotations

@@ -2,6 +2,7 @@
 Repeats the stop of `ApiGate` after a restore, because `--target` can skip that resource.
 
 Once that stop has ended, it still refuses each object whose old volume waits for it in vain.
+The same hook has the warnings of `EmptyClaims`.
 """
 
 import asyncio
@@ -13,6 +14,7 @@ import pulumi
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.restore_label import last_restore
+from oxide_components.cluster.storage.new_objects import NewObject, look_up_old_volumes
 from oxide_components.cluster.storage.restore_stop import restore_refusal
 from oxide_components.cluster.storage.waiting_volumes import WaitingVolume, waiting_volumes
 from oxide_components.common.mocked import is_offline
@@ -21,7 +23,8 @@ from oxide_components.engine.wording import worded_for
 from oxide_components.errors import OxideError
 from oxide_components.provider.bootstrap.api_gate import ApiGate
 
-from .new_claims import Refusal, claim_pattern, claim_refusal
+from .empty_claims import EmptyClaims
+from .new_claims import Refusal, claim_refusal
 
 
 def unless_unsettled(
@@ -49,16 +52,23 @@ def unless_unsettled(
     def shared_volumes() -> asyncio.Future[list[WaitingVolume] | None]:
         return asyncio.ensure_future(looked_up(_waiting_volumes))
 
+    empty_claims = EmptyClaims(gate, cluster_name, lambda: looked_up(look_up_old_volumes))
+
     async def check(args: pulumi.ResourceHookArgs) -> None:
         if reason := await shared_refusal():
             raise pulumi.RunError(worded_for(gate, reason))
-        pattern = claim_pattern(args)
-        if pattern and (refusal := claim_refusal(args, pattern, await shared_volumes() or [])):
+        new = NewObject(args.type, args.name, args.new_inputs or {})
+        if new.claim_pattern and (refusal := claim_refusal(new, await shared_volumes() or [])):
             _refuse(gate, refusal)
+        else:
+            await empty_claims.warn(args)
 
-    name = f"{cluster_name}-{gate.pulumi_resource_name}-unless-unsettled"
-    hook = pulumi.ResourceHook(name, check, pulumi.ResourceHookOptions(on_dry_run=True))
-    return pulumi.ResourceHookBinding(before_create=[hook])
+    prefix = f"{cluster_name}-{gate.pulumi_resource_name}"
+    options = pulumi.ResourceHookOptions(on_dry_run=True)
+    return pulumi.ResourceHookBinding(
+        before_create=[pulumi.ResourceHook(f"{prefix}-unless-unsettled", check, options)],
+        before_update=[pulumi.ResourceHook(f"{prefix}-old-volumes", empty_claims.warn, options)],
+    )
 
 
 def _refuse(gate: ApiGate, refusal: Refusal) -> None:

@@ -56,6 +56,10 @@ kubernetes.core.v1.PersistentVolumeClaim(
 OWN_NAMESPACE = """
 kubernetes.core.v1.Namespace("doomed", metadata={"name": "doomed"}, opts=cluster.kubernetes_options)
 """
+OWN_CHART = """
+import pulumi_kubernetes as kubernetes
+kubernetes.helm.v4.Chart("again", chart="./again", opts=cluster.kubernetes_options)
+"""
 OWN_CHARTS = """
 import pulumi
 import pulumi_kubernetes as kubernetes
@@ -224,6 +228,39 @@ def test_the_printed_commands_bring_a_released_volume_back_or_delete_it(stack: S
     eventually("the PVs are gone", lambda: not objects(stack, "persistentvolumes"))
     assert stack.cloud.volumes.get_all() == []
     assert "unused volumes" not in diagnosis() + stack.oxide("status", "--timeout=20").stdout
+
+
+def test_a_pvc_that_is_created_again_is_announced_with_its_old_volume(stack: Stack) -> None:
+    def declare(*parts: str) -> None:
+        program.write_text("".join([original, *parts]))
+
+    def commands(text: str) -> list[str]:
+        return re.findall(r"`(\S*oxide reconnect [^`]*)`", text)
+
+    program = stack.project / "__main__.py"
+    original = program.read_text()
+    stack.apply(*database("again"))
+    stack.kubectl("rollout", "status", "deployment/again", "--timeout=180s")
+    (volume,) = stack.cloud.volumes.get_all()
+    stack.kubectl("delete", "deployment,pvc", "again")
+    eventually("it is released", lambda: volume_states(stack) == {volume.id: "released"})
+    chart = stack.project / "again"
+    (chart / "templates").mkdir(parents=True)
+    (chart / "Chart.yaml").write_text("{apiVersion: v2, name: again, version: 1.0.0}")
+    (chart / "templates" / "db.yaml").write_text(yaml.safe_dump_all(database("again")))
+
+    for source in (OWN_CHART, OWN_CLAIM.format(name="again")):
+        declare(source)
+        assert len(commands(" ".join(plan_of(stack)["claims"]))) == 1
+        assert commands(stack.ok("preview").text)
+    (command, *_) = commands(stack.ok("up", "--yes", "--skip-preview").text)
+    assert run_shell(stack.lab, stack.project, command, "yes\n").returncode == 0
+    eventually("the PVC has it", lambda: volume_states(stack) == {volume.id: "bound"})
+
+    declare()
+    stack.up()
+    eventually("it is released", lambda: volume_states(stack) == {volume.id: "released"})
+    assert stack.oxide("volumes", "delete", str(volume.id), "--yes").returncode == 0
 
 
 def test_the_plan_says_what_becomes_of_the_volumes_of_deleted_pvcs(stack: Stack) -> None:

@@ -1,0 +1,196 @@
+"""Finds the old volumes of the PVCs that an update creates, which would get empty ones instead."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Any, Final
+
+from pulumi.runtime.rpc import UNKNOWN
+
+from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.workloads import StatefulSet
+from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
+from oxide_components.cluster.bootstrap.fail_over import first_ready
+from oxide_components.engine.properties import is_known
+
+from .comparison import Comparison, gate_comparison
+from .inventory import grouped
+from .labels import GENERATED_SUFFIX
+from .volumes import ClusterVolume, VolumeState, cluster_volumes
+
+type OldVolumes = Mapping[str, Sequence[ClusterVolume]]
+"""The volumes that a new PVC of the same name would not get, by its `namespace/name`."""
+
+_CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
+_STATEFUL_SET: Final = "kubernetes:apps/v1:StatefulSet"
+_NAMESPACE: Final = "kubernetes:core/v1:Namespace"
+_POSTGRES: Final = "kubernetes:postgresql.cnpg.io/v1:Cluster"
+_HELM: Final = ("kubernetes:helm.sh/v3:Release", "kubernetes:helm.sh/v4:Chart")
+
+_PAGE: Final = "docs/storage.md#getting-the-volume-back"
+
+_CERTAIN: Final = (
+    "{resource} gets an empty volume, although the data of the earlier PVC {claim} is still on "
+    "{volumes}. To give it back, run {commands}. That also works once the new PVC exists ({page})"
+)
+_POSSIBLE: Final = (
+    "If {resource} creates PVC {claim} again, that gets an empty volume, although its data is still "
+    "on {volumes}. To give it back, run {commands}. That also works once the new PVC exists ({page})"
+)
+_GENERATED: Final = (
+    "{resource} gets a new generated name and an empty volume, although the data of PVC {claim} is "
+    "still on {volumes}. To give it back, set `metadata.name` to `{name}` in your program, and run "
+    "{commands} ({page})"
+)
+_INITIALIZED: Final = (
+    "{resource} starts with an empty database, although the data of the earlier PVC {claim} is still "
+    "on {volumes}. CloudNativePG initializes it even on that volume, so restore the database from "
+    "its backup ({page})"
+)
+
+
+class NewObject:
+    """A Kubernetes resource that the run creates or, with `old_inputs`, updates."""
+
+    def __init__(
+        self,
+        type_token: str,
+        name: str,
+        inputs: Mapping[str, Any],
+        old_inputs: Mapping[str, Any] | None = None,
+    ) -> None:
+        self.name = name
+        """The name in Pulumi."""
+        self._type = type_token
+        self._inputs = inputs
+        self._old_inputs = old_inputs
+
+    @property
+    def is_generated(self) -> bool:
+        """Whether it gets another name than its predecessor had."""
+        return self._old_inputs is None and "pulumi.com/autonamed" in self._object.annotations
+
+    @cached_property
+    def claim_pattern(self) -> re.Pattern[str] | None:
+        """Matches the `namespace/name` of the PVCs that it had. Group 1 is its old name."""
+        if self._type not in (_CLAIM, _STATEFUL_SET, _NAMESPACE):
+            return None
+        if self._type == _CLAIM:
+            return re.compile(f"{self._namespace_pattern}/({self._name_pattern})")
+        if self._type == _NAMESPACE:
+            return re.compile(f"({self._name_pattern})/.+") if self.is_generated else None
+        templates = self._object.claim_templates
+        stems = "|".join(re.escape(str(template.name)) for template in templates)
+        pattern = rf"{self._namespace_pattern}/(?:{stems})-({self._name_pattern})-\d+"
+        return re.compile(pattern) if stems else None
+
+    @cached_property
+    def new_claims(self) -> re.Pattern[str] | None:
+        """Like `claim_pattern`, for the PVCs that this run may add."""
+        if self._type in _HELM:
+            return self._helm_pattern
+        if self._type == _STATEFUL_SET:
+            return self.claim_pattern if self._new_ordinals else None
+        if self._old_inputs is not None:
+            return None
+        if self._type == _POSTGRES:
+            return re.compile(rf"{self._namespace_pattern}/({self._name_pattern})-\d+(?:-wal)?")
+        return self.claim_pattern
+
+    def warnings(self, old: OldVolumes, flags: str) -> Iterator[str]:
+        """`flags` select the stack and the cluster in a command."""
+        for claim, volumes in old.items():
+            match = self.new_claims.fullmatch(claim) if self.new_claims else None
+            if match is None or not self._adds_replica_of(claim):
+                continue
+            yield self._template.format(
+                resource=f"{self._type.rpartition(':')[2]} {self.name}",
+                claim=claim,
+                name=match[1],
+                volumes=" and ".join(map(_described, volumes)),
+                commands=" or ".join(f"`{entry.command}{flags}`" for entry in volumes),
+                page=_PAGE,
+            )
+
+    @property
+    def _template(self) -> str:
+        if self._type in _HELM:
+            return _POSSIBLE
+        if self._type == _POSTGRES:
+            return _INITIALIZED
+        return _GENERATED if self.is_generated else _CERTAIN
+
+    @property
+    def _helm_pattern(self) -> re.Pattern[str]:
+        """No hook sees the objects of a chart. Of a `Chart`, it does not even see the inputs."""
+        if self._inputs:
+            return re.compile(f"{re.escape(str(self._inputs.get('namespace') or 'default'))}/(.+)")
+        return re.compile(f".+/(?:.+-)?({re.escape(self.name)})(?:-.+)?")
+
+    def _adds_replica_of(self, claim: str) -> bool:
+        return self._type != _STATEFUL_SET or int(claim.rpartition("-")[2]) in self._new_ordinals
+
+    @cached_property
+    def _new_ordinals(self) -> set[int]:
+        before = _ordinals(self._old_inputs) if self._old_inputs is not None else ()
+        return {*_ordinals(self._inputs)}.difference(before)
+
+    @cached_property
+    def _object(self) -> StatefulSet:
+        """Of any other kind, only the metadata is read."""
+        return StatefulSet(_without_unknowns(self._inputs))
+
+    @property
+    def _namespace_pattern(self) -> str:
+        return re.escape(str(self._object.namespace or "default"))
+
+    @property
+    def _name_pattern(self) -> str:
+        if self.is_generated:
+            return re.escape(self.name) + GENERATED_SUFFIX
+        return re.escape(str(self._object.name))
+
+
+def look_up_old_volumes(gate: ApiGateProps) -> OldVolumes:
+    """Return none while the API is down, because no PVC can be created then."""
+    api = KubernetesApi(gate.kubeconfig, QUICK_API_TIMEOUT)
+    return old_volumes(gate_comparison(gate, api)) if first_ready(api, api.servers) else {}
+
+
+def old_volumes(comparison: Comparison) -> OldVolumes:
+    volumes = [entry for entry in cluster_volumes(comparison) if entry.is_for_claim and entry.claim]
+    reserved = {entry.claim for entry in volumes if entry.is_reserved}
+    waiting = (entry for entry in volumes if entry.claim not in reserved and _is_waiting(entry))
+    return grouped(waiting, lambda entry: entry.claim or "")
+
+
+def _is_waiting(entry: ClusterVolume) -> bool:
+    has_volume = entry.live_claim and entry.live_claim.volume_name
+    if has_volume or entry.has_other_use or not all(pv.is_retained for pv in entry.pvs):
+        return False
+    # Just after the deletion of its PVC, as in a replacement, a PV still says that it is bound.
+    return entry.binding in (VolumeState.RELEASED, VolumeState.WITHOUT_PV, VolumeState.BOUND)
+
+
+def _described(entry: ClusterVolume) -> str:
+    return f"volume {entry.id} from {entry.volume.created:%Y-%m-%d %H:%M} UTC"
+
+
+def _ordinals(inputs: Mapping[str, Any]) -> range:
+    """Assume only the first replica if their number is not known yet."""
+    stateful_set = StatefulSet(inputs)
+    # A hook gets numbers as floats.
+    first, count = (
+        int(number) if isinstance(number, int | float) else default
+        for number, default in ((stateful_set.first_ordinal, 0), (stateful_set.desired, 1))
+    )
+    return range(first, first + count)
+
+
+def _without_unknowns(value: Any) -> Any:
+    """Replace what a preview does not know with a text, which matches no name."""
+    if isinstance(value, Mapping):
+        return {key: _without_unknowns(entry) for key, entry in value.items()}
+    if isinstance(value, list):
+        return [*map(_without_unknowns, value)]
+    return value if is_known(value) else UNKNOWN
