@@ -13,7 +13,7 @@ from oxide_components.own_command import spelled
 from .usage import Parser
 from .verify.checks import IMAGE, Check
 
-_Add = Callable[..., argparse.ArgumentParser]
+type _Add = Callable[..., argparse.ArgumentParser]
 """
 The type of the function that adds a subcommand to the parser, given the subcommand's name, one-line
 summary and longer description.

@@ -81,8 +81,12 @@ def _data(survey: Survey, all_findings: list[Finding]) -> dict[str, Any]:
     ends["CAs"] = min(filter(None, map(authority_expiry, configs.values())), default=None)
     last = survey.backups.last_success if survey.backups else None
     backups = {"is_scheduled": bool(survey.backups), "last_success": last}
-    names = ("talos", "kubernetes", "cilium")
-    desired = {name: cluster.identity.get(f"{name}_version") for name in names}
+    identity = cluster.identity_record
+    desired = {
+        "talos": identity.talos_version or None,
+        "kubernetes": identity.kubernetes_version or None,
+        "cilium": identity.cilium_version or None,
+    }
     nodes = [_node(survey, node) for node in survey.nodes]
     support = {
         f"{name}_support": _support([node[name] for node in nodes], desired[name], table)

@@ -31,7 +31,7 @@ Kind = Literal[
     "server", "network", "load balancer", "primary IP", "firewall", "placement group", "volume"
 ]
 
-HetznerObject = tuple[Kind, Any]
+type HetznerObject = tuple[Kind, Any]
 """A Hetzner resource: its kind, and its object from the hcloud client."""
 
 NETWORK: Final = "hcloud:index/network:Network"

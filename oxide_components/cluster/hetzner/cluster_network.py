@@ -10,7 +10,6 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.api import HetznerObject, noun
 from oxide_components.clients.hetzner.balancer_owner import Owner, balancer_owner, is_in_subnets
 from oxide_components.common.facts import naming
-from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.engine.properties import Properties, record
 
 
@@ -44,19 +43,6 @@ class ClusterNetwork(Properties):
         `other_servers` are the project's servers that do not belong to the cluster.
         """
         return balancer_owner(balancer, int(self.network_id), self.subnets, other_servers)
-
-    def is_of_service(self, balancer: BoundLoadBalancer, other_servers: Collection[int]) -> bool:
-        """
-        Return whether this cluster's cloud controller manager created `balancer` for a Service.
-
-        Such a load balancer has no label with the cluster's name, so it is recognized by having an
-        IP address in the cluster's subnets. In a shared network, another cluster's load balancer
-        can get an address there too. A load balancer is therefore excluded if it targets any of
-        `other_servers`, the IDs of the servers that do not belong to this cluster.
-        """
-        targets = {target.server.id for target in balancer.targets or () if target.server}
-        is_ours = self.has(balancer) and targets.isdisjoint(other_servers)
-        return SERVICE_LABEL in balancer.labels and is_ours
 
     def in_the_way(self, resources: Sequence[HetznerObject]) -> list[str]:
         """

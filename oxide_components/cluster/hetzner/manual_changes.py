@@ -28,7 +28,7 @@ from oxide_components.settings.policy import only_warns
 
 from .custom_labels import without_reserved
 
-Inputs = Mapping[str, Any]
+type Inputs = Mapping[str, Any]
 
 Rules = Iterable[Mapping[str, Any]]
 """Firewall rules in the form of the hcloud provider's inputs."""

@@ -8,7 +8,7 @@ from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.errors import OxideError
 
-_Objects = Sequence[tuple[api.Kind, int]]
+type _Objects = Sequence[tuple[api.Kind, int]]
 
 
 class Prerequisites:
