@@ -10,6 +10,7 @@ from typing import Any
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.commands.recovery.recover import recover
+from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion
 
 from .program import Goal, resolve_tokens, with_unknowns
@@ -142,8 +143,11 @@ class Cli:
         assert args[0] == "up", args
         return 0 if self._engine.up(self._goals).ok else 255
 
-    def read(self, *args: str) -> str:
+    def read(self, *args: str, **environment: str) -> str:
         """Run `cancel`, `stack export`, or a preview of the Hetzner objects to create."""
+        if PLAN_DATA in environment:
+            # This preview looks for charts that fail during an outage, and the model has none.
+            return "{}"
         if args[0] == "preview":
             return json.dumps({"steps": [*self._creations()]})
         exported = self._engine.state.exported() if args[:2] == ("stack", "export") else {}
