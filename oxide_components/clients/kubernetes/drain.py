@@ -1,10 +1,9 @@
 """Drains a node through the eviction API, which respects PDBs, and lists the pods concerned."""
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from math import inf
-from typing import Any
 
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
@@ -47,11 +46,6 @@ class DrainTimeoutError(WaitTimeoutError):
     A drain did not evict all pods within `rollout.drainTimeout`. The error message tells the user
     how to fix this.
     """
-
-
-def is_finished(pod: Mapping[str, Any]) -> bool:
-    """Return whether the pod has succeeded or failed, so that it will not run again."""
-    return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
 
 
 def drain(
