@@ -36,7 +36,7 @@ def from_output_list(path: str, kind: type) -> Any:
     return property(lambda resource: _entries(value_at(resource.outputs, path), kind))
 
 
-class RecordedResource(Mapping[str, Any]):
+class RecordedResource:
     """
     Any resource. A subclass in `records` adds the properties of one type.
 
@@ -86,15 +86,6 @@ class RecordedResource(Mapping[str, Any]):
 
     def __repr__(self) -> str:
         return f"<{self.urn}>"
-
-    def __getitem__(self, key: str) -> Any:
-        return self.stored[key]
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self.stored)
-
-    def __len__(self) -> int:
-        return len(self.stored)
 
     @property
     def name(self) -> str:
