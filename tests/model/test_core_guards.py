@@ -9,7 +9,6 @@ from unittest.mock import Mock
 import pytest
 
 from oxide_components.clients.hetzner.api import SERVER
-from oxide_components.clients.kubernetes import drain
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.actions.managed_node import ManagedNode
 from oxide_components.cluster.nodes.removal import RemovedNode
@@ -37,8 +36,6 @@ def original():
 @pytest.fixture
 def life(original, monkeypatch):
     monkeypatch.setattr(progress, "_interrupted", threading.Event())
-    # A restart evicts only pods with a controller.
-    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
     return copy.deepcopy(original)
 
 

@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from hcloud import APIException
 
-from oxide_components.clients.kubernetes import drain
 from oxide_components.common.process import progress
 from tests.support.soak import SOAK
 
@@ -30,11 +29,6 @@ NODES = {
     "control plane": (THREE, CONTROL_PLANE),
     "only control plane": (SINGLE, CONTROL_PLANE),
 }
-
-
-@pytest.fixture(autouse=True)
-def _pods_have_controllers(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
 
 
 def _started(spec: ClusterSpec, *blocked: str) -> Life:

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from oxide_components.clients.kubernetes import drain
 from oxide_components.cluster.nodes.actions import rebuild
 
 from . import cloud
@@ -69,8 +68,6 @@ def test_an_image_that_does_not_fit_erases_nothing(architecture, disk_size, monk
 def test_a_local_volume_or_protection_added_during_the_drain_stops_the_erase(
     command, obstacle, monkeypatch
 ):
-    # A restart evicts only pods with a controller.
-    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
     life = _started(ClusterSpec())
     name = "demo-worker-2"
     world = life.world

@@ -5,8 +5,6 @@ from dataclasses import replace
 import pytest
 from hcloud import APIException
 
-from oxide_components.clients.kubernetes import drain
-
 from . import cloud
 from .desired_settings import ClusterSpec, Pool
 from .life import Life
@@ -17,8 +15,7 @@ SPEC = ClusterSpec(control_planes=3, pools={"worker": Pool(count=2)})
 
 
 @pytest.fixture
-def life(monkeypatch):
-    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
+def life():
     life = Life(1)
     assert life.up(SPEC).ok
     life.world.sleep(100)

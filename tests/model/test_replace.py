@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from oxide_components.clients.kubernetes import drain
 from oxide_components.common.process import progress
 from tests.support.soak import SOAK
 
@@ -54,11 +53,7 @@ def _assert_only_replaced(life: Life, name: str) -> None:
     ("name", "steps"),
     [(WORKER, ["drained"]), (CONTROL_PLANE, ["remove from etcd"])],
 )
-def test_a_node_is_rebuilt_on_its_server(
-    name: str, steps: list[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # A restart evicts only pods with a controller.
-    monkeypatch.setattr(drain, "has_controller", lambda _pod: True)
+def test_a_node_is_rebuilt_on_its_server(name: str, steps: list[str]) -> None:
     life = _started()
     server = life.world.server_named(name)
 
