@@ -32,11 +32,14 @@ class _Cli(Cli):
             new_run().is_update = True
             self._engine._preview(self._goals, run := Run())
             return 0 if run.ok else 255
-        assert args[:2] == ("up", "--refresh"), args
-        is_done = self._engine.refresh().ok and self._engine.up(self._goals).ok
+        if args[:2] == ("up", "--refresh"):
+            code = 0 if self._engine.refresh().ok and self._engine.up(self._goals).ok else 255
+        else:
+            # While a provider's API server is down, the command refreshes as `oxide recover` does.
+            code = super().show(*args)
         if self._engine.last.killed:
             raise KilledError
-        return 0 if is_done else 255
+        return code
 
 
 def oxide_replace(engine: Any, goals: Sequence[Goal], *arguments: str, typed: str = "") -> Result:

@@ -14,6 +14,7 @@ from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion
 
 from .program import Goal, resolve_tokens, with_unknowns
+from .world import KilledError
 
 
 @dataclass(kw_only=True)
@@ -170,8 +171,10 @@ class Cli:
 
 def oxide_recover(engine: Any, goals: tuple[Goal, ...]) -> bool:
     """Run the real recovery command, and return whether it succeeded."""
-    with engine.use_fakes(), _quiet():
+    with engine.use_fakes(), _quiet(), contextlib.suppress(KilledError):
         return recover(Cli(engine, goals), confirmed=True) == 0  # type: ignore[arg-type]
+    # It was killed while it waited for the Kubernetes API.
+    return False
 
 
 @contextlib.contextmanager
