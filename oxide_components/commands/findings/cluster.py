@@ -231,11 +231,14 @@ def _budgets(survey: Survey) -> Iterator[Finding]:
             step = "no action is needed if that operator can fail over to another replica"
             yield Finding(subject, problem, step, Severity.WARNING)
         else:
+            # Another replica would not help while one lacks a node, or keeps failing.
+            is_complete = budget.healthy_pods >= budget.expected_pods
+            step = "add a replica" if is_complete else "fix the pods that are Pending or not Ready"
             yield Finding(
                 subject,
                 f"allows no eviction: it needs {budget.required_pods} healthy pods and "
                 f"has {budget.healthy_pods}, so no node with these pods can be drained",
-                "add a replica, fix the unhealthy pods, or change the PodDisruptionBudget",
+                f"{step}, or change the PodDisruptionBudget",
             )
 
 

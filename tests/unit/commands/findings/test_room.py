@@ -82,3 +82,12 @@ def test_a_pod_that_waits_for_its_volume_is_not_reported(demo):
     _add_pod(demo, "shop-1", "0/5 nodes are available: pod has unbound PersistentVolumeClaims")
 
     assert "pod default/shop-1" not in demo.findings()
+
+
+@pytest.mark.parametrize("healthy", [2, 3])
+def test_a_pdb_gets_no_advice_to_add_a_replica_while_one_is_missing(demo, healthy):
+    status = {"expectedPods": 3, "currentHealthy": healthy, "desiredHealthy": healthy}
+    budget = {"metadata": {"name": "shop", "namespace": "default"}, "status": status}
+    demo.kubernetes.add("/apis/policy/v1/poddisruptionbudgets", budget)
+
+    assert ("add a replica" in demo.findings()["PDB default/shop"]) == (healthy == 3)
