@@ -107,14 +107,14 @@ def read(text: str) -> Preview:
     refusals = []
     messages = []
     warnings = set()
-    facts = {}
+    facts: dict[str, dict[str, Any]] = {}
     diagnostics = digest.get("diagnostics") or ()
     entries = [*map(_entry, digest.get("steps") or ())]
     for entry in diagnostics:
         urn = entry.get("urn", "")
         text = entry["message"].strip()
         if text.startswith(PLAN_DATA):
-            facts[urn] = json.loads(text.removeprefix(PLAN_DATA))
+            facts.setdefault(urn, {}).update(json.loads(text.removeprefix(PLAN_DATA)))
         elif entry["severity"] == "error":
             refusals.append(with_size_advice(_FRAME.sub("", text)))
         else:

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from functools import cache
 from itertools import groupby
 from typing import Any, Final
 
@@ -226,6 +225,8 @@ def _as_data(plan: Plan) -> dict[str, Any]:
     data["others"] = [change.text for change in plan.others]
     for node, step in zip(plan.nodes, data["nodes"], strict=True):
         step["etcd"] = node.votes_text
+        # It is not masked, and `obstacles` reports it.
+        del step["drain"]
     return data
 
 
@@ -385,8 +386,6 @@ def _drain_problems(
     pairs = [step.both(RosterProps) for step in preview.of(ResourceType.ROSTER)]
     rosters = [news for _, news in pairs if news]
     for name, api in apis.items():
-        # Cache list requests, which are the same for every node.
-        api.items = cache(api.items)  # type: ignore[method-assign]
         try:
             yield from drain_obstacles(
                 api, [step for step in steps if step.cluster == name], rosters

@@ -33,7 +33,7 @@ def drain_obstacles(
             yield from _refusal(api, removal)
     if drains:
         yield from _blocked_drains(api, drains)
-    reboots = [step.previewed_drain for step in drains if step.effect == Effect.REBOOTED]
+    reboots = [step.drain for step in drains if step.effect == Effect.REBOOTED]
     if down := listed([publishable(pod) for drain in reboots for pod in drain.interrupted]):
         yield f"Down while their node restarts, because no other node can run them: {down}"
     if lost := listed([*drain.lost for drain in reboots]):
@@ -76,7 +76,7 @@ def _blocked_drains(api: KubernetesApi, steps: Sequence[NodeStep]) -> Iterator[s
         is_tainted = step.effect == Effect.DRAINED
         unless = " (unless they tolerate the new taint)" if is_tainted else ""
         # A new NoExecute taint also evicts the pods that fit on no other node.
-        staying = () if is_tainted else step.previewed_drain.staying
+        staying = () if is_tainted else step.drain.staying
         for pod in pods_to_move(api, step.node, comes_back=step.effect == Effect.REBOOTED):
             if pod.namespace not in namespaces or pod.qualified_name in staying:
                 continue

@@ -2,8 +2,8 @@
 
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import InitVar, dataclass, replace
-from typing import Any, Final, cast
+from dataclasses import dataclass, replace
+from typing import Any, Final
 
 from oxide_components.clients.talos.etcd import Quorum
 from oxide_components.cluster.autoscaling.pool_props import AutoscaledPoolProps
@@ -53,15 +53,8 @@ class NodeStep:
     """The etcd members during the change. None if etcd is unaffected."""
     ends: float = 0
     """The estimated time at which this change ends, in minutes since the start of the update."""
-    drain: InitVar[DrainFacts] = _UNCHECKED
-    """The preview's forecast. It is no field, because `--json` prints all fields unmasked."""
-
-    def __post_init__(self, drain: DrainFacts) -> None:
-        vars(self)["drain"] = drain
-
-    @property
-    def previewed_drain(self) -> DrainFacts:
-        return cast(DrainFacts, vars(self)["drain"])
+    drain: DrainFacts = _UNCHECKED
+    """The preview's forecast."""
 
     @property
     def loses_quorum(self) -> bool:

@@ -112,8 +112,7 @@ class NodeLifeCycle(LifeCycle[NodeProps]):
             return effect != Effect.WAITING or needs_record
         _announce(news, description, effect)
         if touches_node and effect != Effect.CREATED:
-            restart = _preview_effects(olds, news, effect, plans_drain=plans_drain)
-            tell_plan(news.urn, restart, change=description, effect=effect)
+            tell_plan(news.urn, _preview_effects(olds, news, effect, plans_drain=plans_drain))
             _refuse_locked_data(olds, news)
         return True
 

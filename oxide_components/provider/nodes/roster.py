@@ -105,7 +105,6 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
             deletion_blocks.block_deletion(news.run, _names(olds.leaving) - news.names)
         # Block deletions here: Pulumi always calls `diff`, but skips `update` after an earlier
         # failure.
-        facts = {}
         if news.run.is_update:
             waiting = olds.with_server(olds.superseded or ())
             deletion_blocks.block_deletion(news.run, (olds.names | _names(waiting)) - news.names)
@@ -121,7 +120,7 @@ class RosterLifeCycle(LifeCycle[RosterProps]):
         # If Hetzner is unreachable, assume that all servers still exist.
         with suppress(OxideError):
             olds = olds.without_deleted(LOOKUP_TIMEOUT)
-        tell_plan(news.urn, _announce(olds, news), **facts)
+        tell_plan(news.urn, _announce(olds, news))
         if news.run.is_update:
             roster_repairs.preview(olds, news, news.names)
         return True

@@ -55,10 +55,10 @@ class DrainFacts:
         return cls(staying=drain.staying, interrupted=interrupted, lost=advice.lone_pods(drain))
 
 
-def tell_plan(urn: str | None, drain: Drain | None, **facts: object) -> None:
-    """Send the forecast to `oxide plan`. It keeps a resource's last facts, so repeat the others."""
+def tell_plan(urn: str | None, drain: Drain | None) -> None:
+    """Send the forecast to `oxide plan`."""
     if drain:
-        log_facts(urn, **facts, drain=vars(DrainFacts.of(drain)))
+        log_facts(urn, drain=vars(DrainFacts.of(drain)))
 
 
 def announce(urn: str | None, change: str, effect: Effect) -> None:

@@ -121,7 +121,6 @@ def test_a_new_worker_keeps_pods_up_during_a_reboot_if_it_accepts_them(taints):
 def _plan_with(monkeypatch, name, urn_part, drain):
     """Return the plan of a recorded preview, in which a resource has also sent this forecast."""
     digest = json.loads((FOLDER / f"{name}.json").read_text())
-    facts = read(json.dumps(digest)).facts
     urn = next(step["urn"] for step in digest["steps"] if urn_part in step["urn"])
 
     def log(urn, text, **_):
@@ -129,7 +128,7 @@ def _plan_with(monkeypatch, name, urn_part, drain):
 
     monkeypatch.setenv(PLAN_DATA, "true")
     monkeypatch.setattr(progress, "_log", log)
-    tell_plan(urn, drain, **facts.get(urn, {}))
+    tell_plan(urn, drain)
     return plan_of(read(json.dumps(digest)))
 
 
@@ -148,4 +147,4 @@ def test_the_plan_gets_the_forecast_of_replaced_workers(monkeypatch, resource):
     plan = _plan_with(monkeypatch, "generation", resource, removal)
 
     deleted = [step for step in plan.nodes if step.effect == Effect.DELETED]
-    assert [step.previewed_drain.staying for step in deleted] == [["shop/web"]] * 2
+    assert [step.drain.staying for step in deleted] == [["shop/web"]] * 2
