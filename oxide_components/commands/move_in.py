@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.services import Service
 from oxide_components.clients.kubernetes.volume_locations import locations_of
 from oxide_components.clients.kubernetes.volumes import PersistentVolume

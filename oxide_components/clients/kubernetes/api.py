@@ -25,7 +25,7 @@ from oxide_components.errors import OxideError, listed
 from .kinds import Lease
 from .kube_object import KubeObject
 from .kubeconfig import credentials
-from .objects import CORDONED, KubeNode
+from .nodes import CORDONED, KubeNode
 from .pods import Pod
 from .volumes import PersistentVolumeClaim, VolumeAttachment
 

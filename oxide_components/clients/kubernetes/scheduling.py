@@ -6,7 +6,7 @@ from typing import Any, Final, Self
 
 from oxide_components.common.facts.naming import POOL_NODE_LABEL
 
-from .objects import NETWORK_NOT_READY, UNSCHEDULABLE, KubeNode
+from .nodes import NETWORK_NOT_READY, UNSCHEDULABLE, KubeNode
 from .pods import Pod
 
 LOCATION: Final = "csi.hetzner.cloud/location"

@@ -10,7 +10,7 @@ from http import HTTPStatus
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi, refusal_text
-from .objects import KubeNode
+from .nodes import KubeNode
 from .pods import Pod
 
 _PREFIX = "hcloud://"

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence, Set
 from dataclasses import field
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.nodes import KubeNode, not_ready_reason
 from oxide_components.clients.kubernetes.pod_status import cannot_pull, failure_of, headline
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.stale_nodes import (

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from typing import Final
 
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pod_status import (
     inspection_command,
 )

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pod_status import (
     cannot_pull,
     changed_at,

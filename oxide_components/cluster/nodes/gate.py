@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from oxide_components.clients.kubernetes.objects import not_ready_reason
+from oxide_components.clients.kubernetes.nodes import not_ready_reason
 from oxide_components.errors import listed
 
 from .config_keys import can_cut_off_etcd

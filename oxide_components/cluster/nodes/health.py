@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
-from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.nodes import KubeNode, not_ready_reason
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.naming import (

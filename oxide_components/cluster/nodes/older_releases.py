@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.objects import CHANGING, KubeNode
+from oxide_components.clients.kubernetes.nodes import CHANGING, KubeNode
 
 from .journal import ANY_BOOT, Do, Entry, boot_tag
 

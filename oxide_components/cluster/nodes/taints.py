@@ -6,7 +6,7 @@ A machine config change is not enough, because a kubelet sets taints only when i
 from collections.abc import Iterable, Sequence
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import TAINTS
+from oxide_components.clients.kubernetes.nodes import TAINTS
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.scheduling import Taint, tolerations_of
 from oxide_components.cluster.machine_config.config_diff import documents_by_name, taints_of

@@ -11,7 +11,7 @@ from typing import Final, Self
 
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.nodes import KubeNode, not_ready_reason
 from oxide_components.clients.talos.etcd import Member, MemberStatus
 from oxide_components.cluster.run_data.handovers import PreviewedHealth
 from oxide_components.common.facts.nodes import WantedNode

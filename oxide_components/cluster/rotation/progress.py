@@ -15,7 +15,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kinds import ConfigMap
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.access import ClusterAccess

@@ -14,7 +14,7 @@ from typing import Final
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.autoscaler import node_groups
 from oxide_components.clients.kubernetes.drain import pods_on
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.scheduling import HOST, LOCATION, Place
 from oxide_components.cluster.storage.local_data import (

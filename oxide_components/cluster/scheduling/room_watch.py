@@ -18,7 +18,7 @@ from oxide_components.clients.kubernetes.drain import (
     evict_pod,
     unschedulable_pods,
 )
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.common.process.progress import (
     comes_true,

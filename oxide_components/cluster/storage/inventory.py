@@ -15,7 +15,7 @@ from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kinds import Event
 from oxide_components.clients.kubernetes.kube_object import KubeObject
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.services import Service
 from oxide_components.clients.kubernetes.volumes import (

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import running_pods_in
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.scheduling import Place, listed_values, lists_hostnames
 from oxide_components.clients.kubernetes.volumes import PersistentVolume

@@ -8,7 +8,7 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.kinds import Lease
 from oxide_components.clients.kubernetes.kube_object import KubeObject
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.volumes import (
     PersistentVolume,

@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.nodes import KubeNode, not_ready_reason
 from oxide_components.clients.kubernetes.stale_nodes import (
     delete_pods_on,
     delete_with_pods,

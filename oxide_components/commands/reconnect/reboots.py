@@ -13,7 +13,7 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.hetzner.clock import hetzner_time
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import not_ready_reason
+from oxide_components.clients.kubernetes.nodes import not_ready_reason
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.bootstrap.restore_label import label_command, write_label

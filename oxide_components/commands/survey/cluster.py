@@ -19,7 +19,7 @@ from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import incomplete_releases
 from oxide_components.clients.kubernetes.kinds import PodDisruptionBudget
 from oxide_components.clients.kubernetes.kubeconfig import server_url
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.controllers import LogFormatError
 from oxide_components.clients.talos.etcd import MemberStatus

@@ -8,7 +8,7 @@ from hcloud.load_balancers import BoundLoadBalancer
 
 from oxide_components.clients.downloads import download
 from oxide_components.clients.hetzner import api as hetzner_api
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.services import Service
 from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim, StorageClass
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER

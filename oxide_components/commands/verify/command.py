@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.cluster.hetzner.verify_objects import NAME
 from oxide_components.commands.output.streams import print_json
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster

@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Any, Final
 
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.resources import specs_by_id
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, refusal_text
-from oxide_components.clients.kubernetes.objects import KubeNode, not_ready_reason
+from oxide_components.clients.kubernetes.nodes import KubeNode, not_ready_reason
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos import blocked_address
 from oxide_components.cluster.hetzner.verify_objects import NAME

@@ -16,7 +16,7 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 import yaml
 
-from oxide_components.clients.kubernetes.objects import NETWORK_NOT_READY
+from oxide_components.clients.kubernetes.nodes import NETWORK_NOT_READY
 from oxide_components.cluster.autoscaling.autoscaler_groups import NODE_LIMIT
 from oxide_components.cluster.autoscaling.expected_node import ARCHITECTURES, TYPE_LABELS
 from oxide_components.common.facts import naming

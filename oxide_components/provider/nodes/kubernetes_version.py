@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
 from oxide_components.cluster.backups import etcd_snapshot
 from oxide_components.cluster.nodes.kubernetes_upgrade import (

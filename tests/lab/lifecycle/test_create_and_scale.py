@@ -19,7 +19,7 @@ from lab.instance import Lab
 from lab.program import copy_program
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import credentials
-from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.nodes import CORDONED
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.nodes.connection import issued_kubeconfig

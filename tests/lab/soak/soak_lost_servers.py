@@ -4,7 +4,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from lab.instance import Lab
-from oxide_components.clients.kubernetes.objects import TAINTS
+from oxide_components.clients.kubernetes.nodes import TAINTS
 from oxide_components.common.facts.naming import LABEL_KUBERNETES
 from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from tests.lab.helpers import node_events

@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.commands import move_in
 from oxide_components.commands.move_in import Difference, differences, problems
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION

@@ -6,7 +6,7 @@ from functools import partial
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import drain
-from oxide_components.clients.kubernetes.objects import BY_OXIDE, KubeNode
+from oxide_components.clients.kubernetes.nodes import BY_OXIDE, KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.inputs import DrainInputs

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.stale_nodes import delete_pods_on, pod_deletion_command
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode

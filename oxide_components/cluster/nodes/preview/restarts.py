@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import server_url
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.cluster.nodes.inputs import ChangeInputs, NodeInputs
 from oxide_components.cluster.nodes.servers import Servers

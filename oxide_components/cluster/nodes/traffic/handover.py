@@ -14,7 +14,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.services import list_services
 from oxide_components.cluster.nodes.inputs import DrainInputs

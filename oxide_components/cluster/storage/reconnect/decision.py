@@ -7,7 +7,7 @@ from typing import Any
 
 from hcloud.volumes import BoundVolume
 
-from oxide_components.clients.kubernetes.objects import not_ready_reason
+from oxide_components.clients.kubernetes.nodes import not_ready_reason
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.volumes import PersistentVolume, PersistentVolumeClaim
 from oxide_components.cluster.storage.attachments import (

@@ -9,7 +9,7 @@ from typing import Any, Self
 import yaml
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
-from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.clients.kubernetes.nodes import CORDONED, KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.talos.talosctl import NoAnswerError, TalosError
 from tests.support.fakes.clock import Clock

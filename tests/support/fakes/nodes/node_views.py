@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from oxide_components.clients.kubernetes.objects import CORDONED, KubeNode
+from oxide_components.clients.kubernetes.nodes import CORDONED, KubeNode
 from oxide_components.clients.talos.etcd import Alarm, Member, MemberStatus
 from oxide_components.cluster.nodes.journal import Do, Entry, boot_tag
 from oxide_components.cluster.nodes.view import ClusterView, NodeView, Power

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.cluster.nodes import taints
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError

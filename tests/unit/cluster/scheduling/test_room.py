@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from oxide_components.clients.kubernetes.drain import DrainTimeoutError, drain
-from oxide_components.clients.kubernetes.objects import UNSCHEDULABLE
+from oxide_components.clients.kubernetes.nodes import UNSCHEDULABLE
 from oxide_components.clients.kubernetes.scheduling import HOST, Place
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode

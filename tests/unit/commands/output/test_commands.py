@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from oxide_components.clients.kubernetes.objects import KubeNode
+from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.cluster.nodes.replacement import Loss
 from oxide_components.cluster.scheduling.advice import erasure_reason
 from oxide_components.cluster.scheduling.forecast import Removal

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.nodes import CORDONED
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes.node_config import NodeConfigLifeCycle

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.nodes import CORDONED
 from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.errors import OxideError
 from tests.support.fakes.nodes.running_cluster import (

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from oxide_components.clients.kubernetes.api import ApiUnavailableError
-from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.nodes import CORDONED
 from oxide_components.cluster.nodes.actions import cluster_node
 from oxide_components.cluster.nodes.actions.cluster_node import ClusterNode, undo_on_failure
 from oxide_components.cluster.nodes.inputs import DrainInputs

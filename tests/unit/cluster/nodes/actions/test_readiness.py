@@ -8,7 +8,7 @@ from unittest.mock import DEFAULT, Mock
 
 import pytest
 
-from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.nodes import CORDONED
 from oxide_components.clients.talos.etcd import MemberStatus
 from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.cluster.nodes.actions import executor, readiness

@@ -2,7 +2,7 @@
 
 import pytest
 
-from oxide_components.clients.kubernetes.objects import CORDONED
+from oxide_components.clients.kubernetes.nodes import CORDONED
 from oxide_components.clients.kubernetes.scheduling import CORDON
 from oxide_components.cluster.nodes.inputs import NodeInputs
 from oxide_components.cluster.nodes.preview import restarts
