@@ -6,11 +6,12 @@ import tempfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from . import hundred, peer, upgrade
+from . import hundred, peer, scale, upgrade
 
 MEASUREMENTS: Mapping[str, Callable[[Path], str]] = {
     "peer": peer.measure,
     "hundred": hundred.measure,
+    "scale": scale.measure,
     "upgrade": upgrade.measure,
 }
 

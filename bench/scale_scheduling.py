@@ -137,7 +137,7 @@ def _upgrade_preview(names: list[str]) -> dict[str, Any]:
     facts = {"change": change, "effect": Effect.REBOOTED, "drain": vars(DrainFacts())}
     steps = []
     diagnostics = []
-    previous = []
+    previous: list[str] = []
     for number, name in enumerate(names):
         server = _step("same", _SERVER, name, {"name": name, "location": "nbg1"}, [])
         inputs = {

@@ -3,10 +3,8 @@
 import weakref
 from collections.abc import Callable
 from contextlib import ExitStack
-from importlib import import_module
 
-# An import statement would make mypy check the fakes, which have no annotations.
-large_cluster = import_module("tests.support.fakes.commands.large_cluster").large_cluster
+from tests.support.fakes.commands.large_cluster import large_cluster
 
 
 def status(factor: int) -> Callable[[], None]:
