@@ -70,7 +70,7 @@ def access(pulumi: PulumiCli) -> str:
     """
     recorded = _credentials(pulumi)
     state = with_keyrings(pulumi)
-    warn_of_unfinished_clusters(pulumi, state.export)
+    warn_of_unfinished_clusters(pulumi, state)
     outputs = current_outputs(state, recorded)
     _check_dates({name: outputs[name] for name in _FILES}, pulumi.stack)
     stack = Path.home() / ".oxide" / pulumi.stack_name() / (pulumi.cluster or "")

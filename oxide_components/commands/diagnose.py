@@ -35,7 +35,7 @@ def diagnose(pulumi: PulumiCli, *, as_json: bool) -> int:
     """
     backend = state_backend(pulumi)
     cluster = recorded_cluster(pulumi, partial=True)
-    warn_of_unfinished_clusters(pulumi, cluster.deployment)
+    warn_of_unfinished_clusters(pulumi, cluster.state)
     survey = Survey(cluster, THOROUGH_TIMEOUT)
     survey.await_starting_pods()
     mismatches = check_mismatches(survey)

@@ -50,7 +50,7 @@ class _Heading(NamedTuple):
 
 def pages() -> dict[str, str]:
     """Return the Markdown of each page, by its path in the repository."""
-    files = (file for pattern in PATTERNS for file in sorted(_ROOT.glob(pattern)))
+    files = (*sorted(_ROOT.glob(pattern)) for pattern in PATTERNS)
     return {str(file.relative_to(_ROOT)): file.read_text("utf-8") for file in files}
 
 

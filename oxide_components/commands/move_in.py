@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
 from oxide_components.clients.kubernetes.nodes import KubeNode
+from oxide_components.clients.kubernetes.scheduling import locations_of
 from oxide_components.clients.kubernetes.services import Service
-from oxide_components.clients.kubernetes.volume_locations import locations_of
 from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.clients.kubernetes.workloads import DaemonSet, Deployment
 from oxide_components.clients.talos.node_api import TalosNode
@@ -243,7 +243,7 @@ def differences(
 def _volumes(volumes: Sequence[PersistentVolume]) -> Iterator[Difference]:
     kinds = Counter(volume.driver or "other kinds" for volume in volumes)
     if count := kinds.pop(CSI_DRIVER, 0):
-        locations = {*locations_of(volume) for volume in volumes}
+        locations = {*locations_of(volume.node_terms) for volume in volumes}
         settings = {"addons.csi": "true"} | ({"location": min(locations)} if locations else {})
         old = " ".join([f"{count} at Hetzner", *sorted(locations)])
         yield Difference("volumes", old, f"{_AT_HETZNER} and location", settings)

@@ -55,7 +55,7 @@ def status(pulumi: PulumiCli, *, as_json: bool, timeout: float | None) -> int:
     """
     backend = state_backend(pulumi)
     cluster = recorded_cluster(pulumi, partial=True)
-    warn_of_unfinished_clusters(pulumi, cluster.deployment)
+    warn_of_unfinished_clusters(pulumi, cluster.state)
     survey = Survey(cluster, timeout or brief_timeout(len(cluster.nodes)))
     survey.await_starting_pods()
     mismatches = brief_findings(survey)
@@ -81,7 +81,7 @@ def _data(survey: Survey, all_findings: list[Finding]) -> dict[str, Any]:
     ends["CAs"] = min(filter(None, map(authority_expiry, configs.values())), default=None)
     last = survey.backups.last_success if survey.backups else None
     backups = {"is_scheduled": bool(survey.backups), "last_success": last}
-    identity = cluster.identity_record
+    identity = cluster.identity
     desired = {
         "talos": identity.talos_version or None,
         "kubernetes": identity.kubernetes_version or None,

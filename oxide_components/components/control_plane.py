@@ -214,9 +214,7 @@ class ControlPlane(Part):
                 upgrade is not paused.
         """
         config = plan.config
-        workers = [
-            node for pool in config.pools for node in planned_workers(config.cluster_name, pool)
-        ]
+        workers = [*planned_workers(config.cluster_name, pool) for pool in config.pools]
         all_nodes = [*plan.nodes, *workers]
         servers = self._server_pool(plan)
         is_protected = config.deletion_protection or self._is_protected

@@ -128,7 +128,7 @@ def _ends(
 def _turns(stages: Sequence[Sequence[NodeInfo]], workers_at_once: int) -> list[_Link]:
     """Chain the control planes. Each worker waits for the one `workers_at_once` before it."""
     control_planes, *pools = stages
-    workers = [node for pool in pools for node in pool]
+    workers = [*pool for pool in pools]
     names = [None, *(node["resource_name"] for node in control_planes)]
     places = [*names[-1:] * workers_at_once, *(node["resource_name"] for node in workers)]
     return [*zip(control_planes, names, strict=False), *zip(workers, places, strict=False)]

@@ -79,7 +79,7 @@ def monthly_cost(settings: Settings, catalogue: Catalogue) -> MonthlyCost | None
         balancers += billing.balancer_prices.get((api.load_balancer_type, settings.location), nan)
     sizes = _largest_sizes(settings, lambda group: max(_prices(group, catalogue)))
     parts = {
-        "servers": _sum(span for group, most in sizes for span in _servers(group, most, catalogue)),
+        "servers": _sum([*_servers(group, most, catalogue) for group, most in sizes]),
         "IPv4 addresses": _sum(_addresses(group, most, billing) for group, most in sizes),
         "load balancers": Span(balancers, balancers),
         "volumes": Span(billing.volumes, billing.volumes),

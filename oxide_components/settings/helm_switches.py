@@ -41,4 +41,4 @@ MODES: Final[Mapping[str, Mapping[object, Switches]]] = {
 
 
 def switch_paths(key: str) -> list[str]:
-    return list(dict.fromkeys(path for switches in MODES[key].values() for path in switches))
+    return list(dict.fromkeys([*switches for switches in MODES[key].values()]))

@@ -110,7 +110,7 @@ def hetzner_labels(settings: Settings | WorkerPoolConfig) -> pulumi.Input[Mappin
 
 def after_outputs(settings: SettingsGroup) -> list[pulumi.Input[pulumi.Resource]]:
     """Return a `depends_on` value that waits for the second pass and the Outputs' resources."""
-    return [dependency for pending in _pending(settings) for dependency in pending.dependencies]
+    return [*pending.dependencies for pending in _pending(settings)]
 
 
 def pending_paths(settings: SettingsGroup) -> list[str]:

@@ -9,10 +9,9 @@ import hashlib
 import logging
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from functools import wraps
 from typing import NamedTuple
 
 from oxide_components.errors import ATTENTION, ONLY_NEW, WARNING, Problem
@@ -82,7 +81,7 @@ def unless_recorded(problem: Problem, marker: str = VALUE_NEED) -> Problem:
 
 def value_needs(problems: Iterable[Problem]) -> list[str]:
     """Return the history's entries for the problems that `unless_recorded` has made."""
-    entries = (entry for problem in problems for entry in problem.blocks)
+    entries = (*problem.blocks for problem in problems)
     return [*_VALUE_NEEDS, *(entry for entry in entries if entry.partition(":")[0] in _VALUE_NEEDS)]
 
 
@@ -113,14 +112,3 @@ def never_failing() -> Iterator[None]:
     except Exception as error:
         # The error's text may quote a secret.
         logging.getLogger(__name__).debug("a warning was skipped: %s", type(error).__name__)
-
-
-def only_warns[**P, T](check: Callable[P, Iterable[T]]) -> Callable[P, Iterator[T]]:
-    """Like `never_failing`, for a generator of warnings."""
-
-    @wraps(check)
-    def guarded(*args: P.args, **options: P.kwargs) -> Iterator[T]:
-        with never_failing():
-            yield from check(*args, **options)
-
-    return guarded

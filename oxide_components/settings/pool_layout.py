@@ -11,7 +11,7 @@ from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, se
 from oxide_components.errors import WARNING, Problem
 from oxide_components.redaction import show
 
-from .policy import need, only_warns
+from .policy import need, never_failing
 from .schema.entries import WorkerPoolConfig
 lazy from .schema.settings import Settings
 
@@ -167,7 +167,7 @@ def location_problems(settings: Settings, offered: Mapping[str, str] | None) -> 
             yield Problem(path, location, reason, fix)
 
 
-@only_warns
+@never_failing()
 def quorum_warning(settings: Settings) -> Iterator[Problem]:
     """
     Yield a warning if the control planes are spread over several locations, but one location has

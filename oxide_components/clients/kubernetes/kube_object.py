@@ -1,9 +1,9 @@
 """What all Kubernetes objects have in common: metadata, owners and conditions."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import cached_property
-from typing import Any, ClassVar, Final
+from typing import ClassVar, Final
 
 from oxide_components.common.formats.json_path import values_at
 
@@ -39,9 +39,10 @@ class Condition(Fields):
     reason = text("reason")
     message = text("message")
     changed_at = timestamp("lastTransitionTime")
+    reported_at = text("lastHeartbeatTime")
 
 
-class KubeObject(Fields, Mapping[str, Any]):
+class KubeObject(Fields):
     """
     An object of any kind. A subclass adds the fields of one kind, and says where the API serves it.
 
@@ -78,16 +79,6 @@ class KubeObject(Fields, Mapping[str, Any]):
 
     def __hash__(self) -> int:
         return hash(self.qualified_name)
-
-    # Only until no caller reads raw fields.
-    def __getitem__(self, key: str) -> Any:
-        return self.raw[key]
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self.raw)
-
-    def __len__(self) -> int:
-        return len(self.raw)
 
     @classmethod
     def collection(cls, namespace: str = "") -> str:

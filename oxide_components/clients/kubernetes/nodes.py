@@ -1,15 +1,14 @@
-"""Typed accessors for Kubernetes Node and Pod objects."""
+"""The Node, and the marks that Oxide sets on it."""
 
 import re
-from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from oxide_components.common.facts.image_factory import VIRTUAL_EXTENSIONS
 from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 
 from .fields import flag, json_list, text, text_map, texts
-from .kube_object import KubeObject
+from .kube_object import Condition, KubeObject
 
 CORDONED: Final = "oxide/cordoned"
 """Annotation on a node that Oxide has cordoned. Oxide uncordons only nodes that have it."""
@@ -64,6 +63,11 @@ class KubeNode(KubeObject):
     _addresses = json_list("status.addresses")
 
     @property
+    def readiness(self) -> Condition:
+        """The condition Ready, which is empty until the kubelet has reported it."""
+        return self.condition("Ready") or Condition({})
+
+    @property
     def is_ready(self) -> bool:
         return self.has_condition("Ready")
 
@@ -73,7 +77,7 @@ class KubeNode(KubeObject):
         Time at which the kubelet last reported the node's status. The kubelet reports when it
         starts, and then every few minutes.
         """
-        return ready_condition(self.raw).get("lastHeartbeatTime")
+        return self.readiness.reported_at or None
 
     @property
     def talos_version(self) -> str | None:
@@ -136,8 +140,7 @@ class KubeNode(KubeObject):
 
     @property
     def not_ready_since(self) -> datetime | None:
-        since = ready_condition(self.raw).get("lastTransitionTime")
-        return datetime.fromisoformat(since) if since and not self.is_ready else None
+        return None if self.is_ready else self.readiness.changed_at
 
     def is_newer_than(self, moment: datetime) -> bool:
         return self.created_at >= moment
@@ -163,7 +166,7 @@ class KubeNode(KubeObject):
     @property
     def awaits_cni(self) -> bool:
         """Whether the node is NotReady because no CNI plugin is running yet."""
-        return "NetworkPluginNotReady" in ready_condition(self.raw).get("message", "")
+        return "NetworkPluginNotReady" in self.readiness.message
 
     @property
     def no_network_reason(self) -> str | None:
@@ -177,42 +180,6 @@ def not_ready_reason(node: KubeNode | None) -> str | None:
     """Return a one-line reason why the node is not Ready, or None if it is."""
     if node is None:
         return "has not joined the cluster"
-    if not (ready := ready_condition(node.raw)):
+    if not (ready := node.condition("Ready")):
         return "has not reported its state"
-    return None if node.is_ready else f"not ready: {ready.get('message') or ready.get('reason')}"
-
-
-def qualified_name(resource: Mapping[str, Any]) -> str:
-    """Return an object's `namespace/name`, or only its name if it has no namespace."""
-    metadata = resource["metadata"]
-    return "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
-
-
-def ready_condition(resource: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the Ready condition of a Node or Pod, or an empty mapping if it has none."""
-    conditions = (resource.get("status") or {}).get("conditions") or ()
-    return next((condition for condition in conditions if condition.get("type") == "Ready"), {})
-
-
-def readiness_changed_at(pod: Mapping[str, Any]) -> datetime:
-    """Return when the pod's Ready condition last changed, or else when the pod was created."""
-    changed = ready_condition(pod).get("lastTransitionTime")
-    return datetime.fromisoformat(changed or pod["metadata"]["creationTimestamp"])
-
-
-def ephemeral_claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
-    """Return the namespace and name of each PVC that Kubernetes creates and deletes with a pod."""
-    return {
-        (pod["metadata"]["namespace"], f"{pod['metadata']['name']}-{volume['name']}")
-        for volume in pod.get("spec", {}).get("volumes") or ()
-        if "ephemeral" in volume
-    }
-
-
-def claims_of(pod: Mapping[str, Any]) -> set[tuple[str, str]]:
-    """Return the namespace and name of each PVC that a pod uses, except ephemeral ones."""
-    return {
-        (pod["metadata"]["namespace"], volume["persistentVolumeClaim"]["claimName"])
-        for volume in pod.get("spec", {}).get("volumes") or ()
-        if "persistentVolumeClaim" in volume
-    }
+    return None if node.is_ready else f"not ready: {ready.message or ready.reason}"

@@ -6,7 +6,6 @@ from textwrap import shorten
 from typing import Final
 
 from .containers import FAILED_PULLS, ContainerStatus
-from .fields import Json
 from .pods import Pod
 from .scheduling import HOST, demands, selector_terms
 
@@ -103,12 +102,3 @@ def _suspects(pod: Pod) -> list[ContainerStatus]:
         if container.restart_count or not container.is_ready
     ]
     return sorted(suspects, key=lambda container: container.failure is None)
-
-
-# Only until no caller passes raw pods: use `Pod` and the functions above.
-class PodStatus:
-    def __init__(self, raw: Json, _now: datetime) -> None:
-        pod = Pod(raw)
-        self.is_terminating = pod.is_terminating
-        self.is_failing = is_failing(pod)
-        self.keeps_crashing = keeps_crashing(pod)

@@ -215,6 +215,12 @@ def listed_values(terms: Terms) -> set[str]:
     return {*demand["values"] for demand in all_demands if demand["operator"] == "In"}
 
 
+def locations_of(terms: Terms) -> set[str]:
+    """Return the locations that the terms of a volume of Hetzner's CSI driver ask for."""
+    all_demands = [*demands(term) for term in terms]
+    return {*demand["values"] for demand in all_demands if demand["key"] == LOCATION}
+
+
 def lists_hostnames(terms: Terms) -> bool:
     """Return whether only the nodes that the terms name can match them."""
     return bool(terms) and all(

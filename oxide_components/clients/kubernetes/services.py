@@ -1,6 +1,5 @@
 """The Service."""
 
-from .api import KubernetesApi
 from .fields import field, flag, is_present, text, text_map
 from .kube_object import KubeObject
 from .pods import Pod
@@ -33,7 +32,3 @@ class Service(KubeObject):
     def selects(self, pod: Pod) -> bool:
         has_labels = bool(self.selector) and self.selector.items() <= pod.labels.items()
         return has_labels and pod.namespace == self.namespace
-
-
-def list_services(api: KubernetesApi) -> list[Service]:
-    return api.all(Service)

@@ -8,7 +8,7 @@ from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.common.formats.paths import as_text
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.properties import record
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 _PROMETHEUS: Final = "the Prometheus Operator"
 _CERTIFICATES: Final = ("certificates.cert-manager.io", "cert-manager")
@@ -41,7 +41,7 @@ class NeededCrd:
         )
 
 
-@only_warns
+@never_failing()
 def needed_crds(path: str, values: Mapping[str, Any]) -> Iterator[NeededCrd]:
     """
     Yield the CRDs that Helm values require.

@@ -38,7 +38,7 @@ _HETZNER_UNREACHABLE = (
 def creation_refusal(olds: BootstrapProps | None, news: BootstrapProps) -> str | None:
     """Reject creating or recreating the control planes if that is unsafe."""
     if olds is None and news.restore_from and news.moved_from:
-        new_values = [value for node in news.control_planes for value in vars(node).values()]
+        new_values = [*vars(node).values() for node in news.control_planes]
         return running_refusal(news.run, news.cluster_name, news.moved_from, new_values)
     if olds is None or not olds.control_planes:
         return None

@@ -73,7 +73,7 @@ def lacks_cluster(project: Project, props: DeletionProps) -> bool:
     """Return whether the project has no object of a server's cluster, as with a foreign token."""
     if props.kind != "server" or project.network(_network_id(props)):
         return False
-    resources = (resource for kind in KINDS.values() for resource in project.all(kind))
+    resources = (*project.all(kind) for kind in KINDS.values())
     return not any(
         belongs(resource.labels, props.cluster_name, _uid(props)) for resource in resources
     )

@@ -260,7 +260,7 @@ def _remove_helpers(
     hetzner = cleanup_client(account, _SNAPSHOT_TIMEOUT)
     selector = owned_by(cluster_name, architecture)
     kinds = (hetzner.servers, hetzner.ssh_keys)
-    existing = [helper for kind in kinds for helper in kind.get_all(label_selector=selector)]
+    existing = [*kind.get_all(label_selector=selector) for kind in kinds]
     delete_all(Project(cluster_name, hetzner, uid).certain(existing), _SNAPSHOT_TIMEOUT)
 
 

@@ -24,7 +24,7 @@ from oxide_components.common.facts.naming import LABEL_ROLE, ROLE_WORKER
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import listed
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .custom_labels import without_reserved
 
@@ -46,7 +46,7 @@ class _Traffic(NamedTuple):
     port: str
 
 
-@only_warns
+@never_failing()
 def overwritten(
     resource: Any, olds: Inputs, news: Inputs, *, declared: Inputs
 ) -> Iterator[Addition]:

@@ -9,7 +9,7 @@ from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.cluster.run_data.caches import Reported
 from oxide_components.cluster.run_data.cluster_data import ClusterProps
 from oxide_components.common.process.progress import log_warning
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 _KEEP_BACKUP = ". To keep one, first convert it to a snapshot in the Hetzner Console"
 
@@ -36,7 +36,7 @@ def losses_of(server: BoundServer) -> list[str]:
     return [f"Deleting the server {server.name} {effect}" for effect in effects]
 
 
-@only_warns
+@never_failing()
 def _address_effects(server: BoundServer) -> Iterator[str]:
     if server.public_net:
         for floating_ip in server.public_net.floating_ips:
@@ -58,7 +58,7 @@ def _address_effects(server: BoundServer) -> Iterator[str]:
         )
 
 
-@only_warns
+@never_failing()
 def _storage_effects(server: BoundServer) -> Iterator[str]:
     if server.backup_window:
         yield f"deletes its Hetzner backups{_KEEP_BACKUP}"

@@ -20,7 +20,7 @@ from oxide_components.settings.checks.upgrade_steps import (
     deadline,
 )
 from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .props import IdentityProps
 
@@ -73,7 +73,7 @@ def _too_old_refusal(news: IdentityProps) -> str | None:
     )
 
 
-@only_warns
+@never_failing()
 def untested_warnings(talos: str, cilium: str, kubernetes: str) -> Iterator[Problem]:
     # Omit the fixes: most are downgrades, which a running cluster cannot make.
     fix = f"try it in a test cluster first ({UNTESTED} allows it)"
@@ -81,7 +81,7 @@ def untested_warnings(talos: str, cilium: str, kubernetes: str) -> Iterator[Prob
         yield Problem(problem.setting, problem.value, problem.reason, fix, level=WARNING)
 
 
-@only_warns
+@never_failing()
 def version_warnings(news: IdentityProps) -> Iterator[str]:
     """Yield the warnings about the end of support."""
     if end := deadline(news.kubernetes_version, versions.today()):

@@ -323,7 +323,7 @@ PROTECTIONS: Final = (
     ),
 )
 
-TYPES: Final = frozenset(kind for protection in PROTECTIONS for kind in protection.source[0])
+TYPES: Final = frozenset({*protection.source[0] for protection in PROTECTIONS})
 
 _FIRST_WORKER: Final = Protection(
     "workers",

@@ -41,7 +41,7 @@ def recorded_defaults(olds: IdentityProps | None, news: IdentityProps) -> list[s
 def _protections(olds: IdentityProps) -> dict[str, bool]:
     """Return whether the settings of the last update had each protection."""
     profiles = unpacked_profiles(olds.node_profiles)
-    own = documents_of([patch for profile in profiles for patch in profile.own_patches])
+    own = documents_of([*profile.own_patches for profile in profiles])
     return {
         ENCRYPTED_TRAFFIC: any(profile.has_wireguard for profile in profiles),
         ENCRYPTED_DISKS: has_encryption_setting(olds.node_profiles),

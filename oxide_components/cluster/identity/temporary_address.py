@@ -72,9 +72,9 @@ def _unexpired_cidrs(account: Account, cluster: str) -> list[str]:
 
 
 def _previous_cidr(project: Project) -> str:
-    rules = (rule for _, firewall in project.own("firewall") for rule in firewall.rules)
+    rules = (*firewall.rules for _, firewall in project.own("firewall"))
     current = (rule for rule in rules if str(rule.description).endswith(FOR_CURRENT))
-    return next((cidr for rule in current for cidr in rule.source_ips), "")
+    return next((*rule.source_ips for rule in current), "")
 
 
 def _refusal(reason: str) -> str:

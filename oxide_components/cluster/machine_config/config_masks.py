@@ -214,7 +214,7 @@ def _comparable(config: str) -> list[Any]:
 
 def _leaves(documents: Iterable[Any]) -> list[tuple[Path, Any]]:
     mappings = (document for document in documents if isinstance(document, dict))
-    return [leaf for document in mappings for leaf in _leaves_below((_kind(document),), document)]
+    return [*_leaves_below((_kind(document),), document) for document in mappings]
 
 
 def _leaves_below(path: Path, value: Any) -> Iterator[tuple[Path, Any]]:

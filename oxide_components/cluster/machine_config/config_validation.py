@@ -204,7 +204,7 @@ def _unvalidated_secrets(olds: ValidatedProps | None, news: ValidatedProps) -> I
         # The release that wrote this state recorded no patches, so none is known to be new.
         return
     recorded = {patch.text for profile in _profiles(olds) for patch in profile.patches}
-    for patch in (patch for profile in _profiles(news) for patch in profile.patches):
+    for patch in (*profile.patches for profile in _profiles(news)):
         if (patch.is_secret or patch.has_secret_values) and patch.text not in recorded:
             yield Problem(
                 patch.setting,

@@ -105,9 +105,7 @@ def ineffective_on_new_node(node: NodeInputs, config: str) -> Iterator[str]:
 def _ineffective(config: str, *, is_worker: bool) -> list[Problem]:
     """Return the problems without their values, which can be secrets."""
     documents = documents_by_name(config).values()
-    problems = [
-        problem for document in documents for problem in ineffective(document, worker=is_worker)
-    ]
+    problems = [*ineffective(document, worker=is_worker) for document in documents]
     problems += finished_config_problems(config, is_worker=is_worker)
     return [
         replace(problem, value="", evidence="", level=ONLY_NEW)

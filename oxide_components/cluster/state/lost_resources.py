@@ -167,7 +167,7 @@ class View:
         ours = self._expected & self._labelled.keys()
         while True:
             known = ours & self._labelled.keys()
-            if not (more := {key for group in groups if group & known for key in group} - ours):
+            if not (more := {*group for group in groups if group & known} - ours):
                 return ours
             ours |= more
 

@@ -88,10 +88,9 @@ def _running_control_planes(gate: RecordedResource, state: StackState, run: Run)
         # The destroy of an application does not need Hetzner.
         return list(filter(None, recorded.values()))
     return [
-        address
+        *_addresses(server)
         for server in servers
         if str(server.id) in recorded and server.status != server.STATUS_OFF
-        for address in _addresses(server)
     ]
 
 

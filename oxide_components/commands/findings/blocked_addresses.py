@@ -69,7 +69,7 @@ def _swaps(survey: Survey) -> Iterator[Finding]:
     if survey.servers and not survey.servers.is_elsewhere:
         with suppress(OxideError):
             client = hetzner_api.lookup_client(cluster.account)
-            swaps = unfinished_swaps(Project(cluster.name, client, cluster.identity.get("uid")))
+            swaps = unfinished_swaps(Project(cluster.name, client, cluster.identity.uid))
     nodes = {node.name for node in survey.nodes if node.recorded and node.server}
     changing = {swap.node for swap in swaps if swap.is_new} & nodes
     for name in sorted(changing):

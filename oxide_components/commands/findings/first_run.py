@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from oxide_components.cluster.nodes.connection import NO_IMAGES
+from oxide_components.cluster.state.records import BootstrapRecord, IdentityRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
@@ -36,6 +37,6 @@ def _keeps_old_version(survey: Survey, node: NodeReport) -> bool:
 def _is_new(cluster: RecordedCluster) -> bool:
     """Return whether the state shows that the cluster is not restored from one that has run."""
     # The bootstrap is not recorded if the kubelet has never started.
-    records = [*cluster.inputs("Bootstrap"), *cluster.inputs("ClusterIdentity")]
-    is_restore = any(inputs.get("restore_from") or inputs.get("is_restore") for inputs in records)
+    records = [*cluster.own.of(BootstrapRecord), *cluster.own.of(IdentityRecord)]
+    is_restore = cluster.identity.is_restore or any(record.restore_from for record in records)
     return bool(records) and not is_restore

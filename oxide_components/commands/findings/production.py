@@ -9,6 +9,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.kubeconfig import credentials, server_url
 from oxide_components.clients.pulumi_errors import PulumiError
+from oxide_components.cluster.state.records import AutoscaledPoolRecord, IdentityRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
@@ -61,7 +62,7 @@ def production_gaps(cluster: RecordedCluster, backend: str, selected: str | None
     if backend.startswith("file:"):
         steps["local state"] = "move it to a bucket or to Pulumi Cloud (docs/backups.md#the-state)"
     # A stack with only a `WorkerPool` has no identity, and does not own the other settings.
-    if cluster.identity:
+    if cluster.own.of(IdentityRecord):
         steps.update([*_availability(cluster), *_recovery(cluster), *_access(cluster)])
     return [
         Gap(name, risk, cluster.advice(steps[name], selected))
@@ -74,7 +75,7 @@ def _availability(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
     if sum(node.is_control_plane for node in cluster.nodes) == 1:
         yield "one control plane", _run(set_command("controlPlanes", "3"))
     workers = [node for node in cluster.nodes if not node.is_control_plane]
-    if len(workers) != 1 or cluster.inputs("AutoscaledPool"):
+    if len(workers) != 1 or cluster.own.of(AutoscaledPoolRecord):
         return
     if workers[0].pool == DEFAULT_WORKER_POOL and workers[0].name.endswith("-1"):
         yield "one worker", f"to add one to the default pool, {_run(set_command('workers', '2'))}"
@@ -83,19 +84,17 @@ def _availability(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
 
 
 def _recovery(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
-    if not cluster.inputs("kubernetes:batch/v1:CronJob"):
+    if not cluster.own.of("kubernetes:batch/v1:CronJob"):
         yield "no scheduled backup", "set one up (docs/backups.md#scheduling-backups-to-s3)"
-    # Read the inputs: setting a version to its current value does not update the outputs.
-    if unpinned := cluster.inputs("ClusterIdentity")[0].get("unpinned"):
+    if unpinned := cluster.identity.unpinned:
         yield "unpinned versions", _run(*(set_command(*setting) for setting in unpinned.items()))
     if not cluster.is_protected:
         yield "no deletion protection", _run(set_command("deletionProtection", "true"))
 
 
 def _access(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
-    (identity,) = cluster.inputs("ClusterIdentity")
     cidrs = cluster.admin_cidrs
-    if identity.get("detect_admin_cidrs") and identity.get("access") != "private":
+    if cluster.identity.detects_admin_cidrs and cluster.identity.access != "private":
         command = set_command("adminCidrs", json.dumps(cidrs))
         yield "adminCidrs not set", f"add your office or VPN to this list, and {_run(command)}"
     if everyone := [cidr for cidr in cidrs if ip_network(cidr, strict=False).prefixlen == 0]:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from datetime import date
 
+from oxide_components.cluster.state.records import HelmReleaseRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts import versions
 from oxide_components.settings.checks.upgrade_steps import (
@@ -17,10 +18,9 @@ from .finding import Finding, Severity
 
 
 def support_findings(cluster: RecordedCluster, today: date) -> Iterator[Finding]:
-    talos, cilium, kubernetes = (
-        cluster.identity.get(f"{product}_version", "")
-        for product in ("talos", "cilium", "kubernetes")
-    )
+    talos = cluster.identity.talos_version
+    cilium = cluster.identity.cilium_version
+    kubernetes = cluster.identity.kubernetes_version
     if not kubernetes:
         return
     if problem := deadline(kubernetes, today):
@@ -38,9 +38,9 @@ def csi_findings(cluster: RecordedCluster, today: date) -> Iterator[Finding]:
         "(https://github.com/hetznercloud/csi-driver/releases), and run `pulumi up`. This warning "
         "remains until you update Oxide"
     )
-    for release in cluster.inputs("kubernetes:helm.sh/v3:Release"):
-        problem = volumes_deadline(release.get("version", ""), today)
-        if problem and release["name"] == CsiAddon.chart:
+    for release in cluster.own.of(HelmReleaseRecord):
+        problem = volumes_deadline(release.version, today)
+        if problem and release.release_name == CsiAddon.chart:
             yield Finding("support", problem, step, Severity.WARNING)
 
 

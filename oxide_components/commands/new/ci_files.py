@@ -52,8 +52,8 @@ def update_renovate(project: Path) -> None:
 
 def _limits() -> Iterator[dict[str, Any]]:
     talos = [release for release in TALOS_KUBERNETES if release >= versions.MINIMUM_TALOS]
-    on_talos = {minor for release in talos for minor in TALOS_KUBERNETES[release]}
-    with_cilium = {minor for minors in CILIUM_KUBERNETES.values() for minor in minors}
+    on_talos = {*TALOS_KUBERNETES[release] for release in talos}
+    with_cilium = {*minors for minors in CILIUM_KUBERNETES.values()}
     yield from _steps("talos", talos)
     yield from _steps("kubernetes", on_talos & with_cilium)
     yield from _steps("cilium", CILIUM_KUBERNETES)

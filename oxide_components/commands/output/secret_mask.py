@@ -55,8 +55,8 @@ class SecretMask:
                 self._index(secret)
 
     def masked(self, text: str) -> str:
-        readable = {index for span in name_spans(text, self.names) for index in range(*span)}
-        hidden = {index for span in self._spans(text) for index in range(*span)}
+        readable = {*range(*span) for span in name_spans(text, self.names)}
+        hidden = {*range(*span) for span in self._spans(text)}
         parts = []
         for is_hidden, run in groupby(range(len(text)), lambda index: index in hidden):
             indexes = list(run)

@@ -289,9 +289,7 @@ def wait_for_api(state: State) -> bool:
     Kubernetes provider connects to just one API server, and fails if that one is down.
     """
     seconds = RESTART_TIMEOUT if state.pending else API_TIMEOUT
-    reasons = [
-        why for _, kubernetes in apis_of(state) for why in _wait_for_one(kubernetes, seconds)
-    ]
+    reasons = [*_wait_for_one(kubernetes, seconds) for _, kubernetes in apis_of(state)]
     # A provider of the program can also use the load balancer or a DNS name.
     reasons = reasons or provider_errors(state)
     if reasons:

@@ -22,7 +22,6 @@ from oxide_components.cluster.state.records import (
     RosterRecord,
     RotationPassRecord,
 )
-from oxide_components.cluster.state.resource_types import TYPE_PREFIX
 from oxide_components.cluster.state.servers import server_ids
 from oxide_components.commands.advice import for_stack
 from oxide_components.common.facts.nodes import Endpoint
@@ -43,7 +42,6 @@ class RecordedCluster:
         self.stack = pulumi.stack
         self.state = initial_state(pulumi)
         """The whole stack, with decrypted secrets."""
-        self.deployment = self.state.export
         self.outputs = current_outputs(self.state, outputs)
         self.join: Mapping[str, Any] = outputs.get("join") or {}
         self.name: str = self.join.get("name") or next(iter(self.state.cluster_names), "")
@@ -51,9 +49,8 @@ class RecordedCluster:
         """The resources that Oxide's components declare for this cluster."""
         self.keyring = keyring_of(self.state, outputs)
         """The CAs of the latest rotation, with the old CAs until it ends. None if never rotated."""
-        self.identity_record = self.own.first(IdentityRecord) or IdentityRecord({})
+        self.identity = self.own.first(IdentityRecord) or IdentityRecord({})
         """Has only defaults in a stack that has only a `WorkerPool`."""
-        self.identity = self.identity_record.outputs
         self._roster = self.own.first(RosterRecord)
         self.accounts = accounts_of(pulumi, self.state)
         self.account = self.accounts.of(self._roster)
@@ -99,7 +96,7 @@ class RecordedCluster:
 
     @property
     def is_protected(self) -> bool:
-        return self.identity_record.is_protected
+        return self.identity.is_protected
 
     @property
     def form(self) -> Form:
@@ -108,10 +105,6 @@ class RecordedCluster:
     def advice(self, text: str, selected: str | None = None) -> str:
         """Fit advice to this stack and its program. `selected` is the value of `--cluster`."""
         return for_stack(with_arguments(text, self.form), self.stack, selected)
-
-    def inputs(self, kind: str) -> list[Mapping[str, Any]]:
-        """New code uses `own.of`."""
-        return [one.inputs for one in self.own.of(kind if ":" in kind else TYPE_PREFIX + kind)]
 
     @property
     def is_rotating(self) -> bool:

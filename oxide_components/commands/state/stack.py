@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from getpass import getpass
@@ -161,9 +161,8 @@ def with_keyrings(pulumi: PulumiCli) -> State:
     return exported(pulumi, "--show-secrets") if state.of(AuthoritiesRecord) else state
 
 
-def warn_of_unfinished_clusters(pulumi: PulumiCli, export: Mapping[str, Any]) -> None:
+def warn_of_unfinished_clusters(pulumi: PulumiCli, state: State) -> None:
     """They have no outputs yet, so a command without `--cluster` selects the other cluster."""
-    state = State.of_export(export)
     if pulumi.cluster or len(state.of(IdentityRecord)) < 2:
         return
     for name in unfinished_clusters(state):

@@ -100,7 +100,7 @@ def _unrecorded(cluster: RecordedCluster, view: View) -> Iterator[str]:
         # `oxide replace --new-address` gives a worker an IP that is never in the state.
         if type_token == SERVER or (type_token == PRIMARY_IP and resource.assignee_id):
             continue
-        is_of_cluster = belongs(resource.labels, cluster.name, cluster.identity_record.uid)
+        is_of_cluster = belongs(resource.labels, cluster.name, cluster.identity.uid)
         if is_of_cluster and resource.labels.get(LABEL_POOL) in pools:
             yield f"{KINDS[type_token]} {resource.name}"
 
@@ -112,7 +112,7 @@ def prices_of(
     Fetch server types, availability and billing data, and the disk size of each type in GB. Raises
     the hcloud client's errors.
     """
-    subnet = IPv4Network(cluster.identity_record.worker_subnet_cidr or "0.0.0.0/0")
+    subnet = IPv4Network(cluster.identity.worker_subnet_cidr or "0.0.0.0/0")
     with ThreadPoolExecutor() as threads:
         types = threads.submit(client.server_types.get_all)
         billing = look_up_billing(client, cluster.name, subnet, [*servers.by_node.values()])

@@ -57,7 +57,7 @@ class Report:
         cells = ([value or "?" for value in node.values()] for node in self.nodes)
         yield Table([("NODE", "TALOS", "KUBERNETES", "FIRMWARE", "UUID HASH"), *cells])
         yield Line()
-        findings = dict.fromkeys(finding for result in results for finding in result.findings)
+        findings = dict.fromkeys([*result.findings for result in results])
         yield from findings_with_fixes(list(findings))
         counts = Counter(result.status for result in results)
         summary = ", ".join(f"{counts[status]} {status}" for status in Status)

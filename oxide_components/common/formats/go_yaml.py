@@ -176,7 +176,7 @@ def nodes(documents: Iterable[yaml.Node]) -> Iterator[yaml.Node]:
         seen.add(id(node))
         yield node
         if isinstance(node, yaml.MappingNode):
-            pending += [part for pair in node.value for part in pair]
+            pending += [*pair for pair in node.value]
         elif isinstance(node, yaml.SequenceNode):
             pending += node.value
 

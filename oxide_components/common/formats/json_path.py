@@ -41,7 +41,7 @@ def values_at(document: Any, path: str) -> list[str]:
     """
     selected = [document]
     for step in _STEP.finditer(path):
-        selected = [inner for value in selected for inner in _select(value, step)]
+        selected = [*_select(value, step) for value in selected]
     return [value if isinstance(value, str) else json.dumps(value) for value in selected]
 
 

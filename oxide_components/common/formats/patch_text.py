@@ -116,7 +116,7 @@ def flaw(text: str) -> tuple[str, str, str] | None:
         # Check the previous line too: the parser often reports a mistake at the end of one line as
         # being in the next line.
         return _cause(text, line - 2, line) or (LinePosition.of(line), *_parser_reason(error))
-    defects = (defect for node in go_yaml.nodes(documents) for defect in _flaws(text, node))
+    defects = (*_flaws(text, node) for node in go_yaml.nodes(documents))
     return next(defects, None)
 
 

@@ -110,4 +110,4 @@ class Assembly:
 
     @property
     def nodes(self) -> list[NodeInfo]:
-        return [node for component in self.with_nodes for node in component.nodes]
+        return [*component.nodes for component in self.with_nodes]

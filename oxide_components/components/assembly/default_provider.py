@@ -15,10 +15,10 @@ from oxide_components.common.formats.project_file import (
     read_project,
 )
 from oxide_components.errors import WARNING, Problem
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 
-@only_warns
+@never_failing()
 def default_provider_warnings() -> Iterator[Problem]:
     namespace, _, key = DISABLED_PROVIDERS.partition(":")
     disabled = pulumi.Config(namespace).get_object(key)

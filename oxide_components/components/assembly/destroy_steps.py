@@ -54,7 +54,7 @@ def declare_destroy_guard(cluster: Assembly, after: Sequence[pulumi.Resource]) -
     It must depend on all other resources, or Pulumi deletes them even if the guard fails.
     """
     config = cluster.config
-    dns_names = [name for node in cluster.nodes for name in node.get("names", ())]
+    dns_names = [*node.get("names", ()) for node in cluster.nodes]
     # The state does not list these as dependencies of the servers, which need them only once.
     for_new_servers = [*cluster.snapshots.values(), cluster.ssh_key]
     last = [*after, *cluster.control_plane.targets, *for_new_servers, *dns_names]

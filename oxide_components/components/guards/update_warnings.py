@@ -6,7 +6,7 @@ Only a hook gets a resource's old inputs. It runs only for an update, so a previ
 sends no request.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -20,7 +20,7 @@ from oxide_components.common.facts.naming import LABEL_CLUSTER, LABEL_UID
 from oxide_components.engine.program_data import program_data
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.engine.wording import worded_for
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .moved import existing
 
@@ -116,21 +116,21 @@ async def _refuse_missing(parent: pulumi.Resource, subject: str, labels: Mapping
                 )
 
 
-@only_warns
+@never_failing()
 def _recorded_losses(
     resource: Any, olds: Mapping[str, Any], news: Mapping[str, Any], unrecorded: list[Addition]
-) -> list[Addition]:
+) -> Iterator[Addition]:
     """
-    Return the rules and labels that the update removes, and that are in the state.
+    Yield the rules and labels that the update removes, and that are in the state.
 
     A refresh copies manual additions to the state. They then look like entries that were removed
     from the settings on purpose, so they are no warning.
     """
     if not is_fully_known([news.get("rules"), news.get("labels")]):
-        return []
+        return
     generated = {"rules": list(filter(is_generated, olds.get("rules") or ()))}
     removed = overwritten(resource, olds, news, declared=generated)
-    return [addition for addition in removed if addition not in unrecorded]
+    yield from (addition for addition in removed if addition not in unrecorded)
 
 
 async def _plain(inputs: Mapping[str, Any] | None) -> dict[str, Any]:

@@ -249,7 +249,7 @@ def _reached_version(
     Oxide's own unfinished upgrade can be reverted while a component has the old version. After an
     upgrade with talosctl, an old component proves nothing: its node may have joined afterwards.
     """
-    tags = [tag for pod_tags in control_plane_tags(api, nodes).values() for tag in pod_tags]
+    tags = [*pod_tags for pod_tags in control_plane_tags(api, nodes).values()]
     lowest = oldest(tags)
     highest = newest(tags)
     is_ahead = highest and highest.series > version_of(props.version).series

@@ -49,7 +49,7 @@ def _new_groups(settings: Settings, catalogue: Catalogue) -> Iterator[Group]:
 
 
 def _new_orders(settings: Settings, catalogue: Catalogue, of: Iterable[Group]) -> list[str]:
-    return [entry for group in of for entry in order_needs(settings, group, catalogue.servers)]
+    return [*order_needs(settings, group, catalogue.servers) for group in of]
 
 
 @until_invalid()

@@ -16,7 +16,7 @@ from oxide_components.common.facts.addressing import RFC1918, AddressPlan
 from oxide_components.common.formats.paths import as_text, list_at, value_at
 from oxide_components.errors import ONLY_NEW, Problem
 from oxide_components.redaction import show
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 _OPTIONS: Final = {
     "routing-mode": ("routingMode", "tunnel"),
@@ -164,7 +164,7 @@ def _masquerading_conflicts(agent: Agent) -> Iterator[Problem]:
             yield agent.problem(option, f"{_STOPS}, because {feature} requires BPF masquerading")
 
 
-@only_warns
+@never_failing()
 def doubtful_values(values: Mapping[str, Any], plan: AddressPlan) -> Iterator[Problem]:
     """
     Yield problems for Cilium Helm values that do not fit this cluster's network, and were probably
@@ -191,7 +191,7 @@ def doubtful_values(values: Mapping[str, Any], plan: AddressPlan) -> Iterator[Pr
         yield agent.problem("devices", reason, "remove it, and Cilium detects them")
 
 
-@only_warns
+@never_failing()
 def encryption_gaps(values: Mapping[str, Any]) -> Iterator[Problem]:
     """Yield problems for values with which forwarded requests bypass Cilium's encryption."""
     if as_text(value_at(values, "encryption.enabled")) != "true":

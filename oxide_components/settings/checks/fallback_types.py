@@ -49,7 +49,7 @@ def _offer_problems(
     small = [
         group for group in users if not catalogue.can_stand_in(fallback, group.pool.server_type)
     ]
-    names = sorted(name for group in small for name in group.names)
+    names = sorted([*group.names for group in small])
     kept = [name for name in names if catalogue.types_in_use.get(name) == fallback]
     is_in_use = fallback in catalogue.types_in_use.values()
     blocks = () if is_in_use else (need("fallback", fallback),)

@@ -19,7 +19,7 @@ from oxide_components.common.facts.firewall_rules import (
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.errors import ATTENTION, WARNING, Problem
 from oxide_components.redaction import show
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, until_invalid
 lazy from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
 
@@ -43,7 +43,7 @@ def admin_problems(settings: Settings) -> Iterator[Problem]:
         )
 
 
-@only_warns
+@never_failing()
 def example_address_problems(settings: Settings) -> Iterator[Problem]:
     """Warn if only addresses from examples may reach the APIs, which are served over IPv4."""
     cidrs = settings.fixed_admin_cidrs
@@ -245,7 +245,7 @@ def _exposed_services(
         is_api = port in (TALOS_API_PORT, KUBERNETES_API_PORT)
         is_allowed = is_api and (allow_public or is_public(admin_cidrs))
         keys = [key for key in inbound if port in reach[key] and (key in ports or not is_allowed)]
-        sources = [cidr for key in keys for cidr in opened[key].source_ips]
+        sources = [*opened[key].source_ips for key in keys]
         is_open = is_public([*sources, *(admin_cidrs if is_api else ())])
         if not is_open or port in firewall_rules.METRICS_PORTS:
             if is_wide(sources):

@@ -17,7 +17,7 @@ from oxide_components.settings.chart_lists import (
     mappings_in,
     storage_classes,
 )
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 from oxide_components.settings.safe_defaults import with_class_defaults
 from oxide_components.settings.schema.charts import (
     ENCRYPTED_VOLUMES,
@@ -71,7 +71,7 @@ def _unencrypted_classes(
         yield Problem(f"storageClasses[{index}]", name, reason, fix, level=ONLY_NEW)
 
 
-@only_warns
+@never_failing()
 def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> Iterator[Problem]:
     names = [entry.get("name") for entry in classes]
     # An empty list says that the classes come from elsewhere.
@@ -85,7 +85,7 @@ def _missing_classes(driver: CsiAddon, classes: Sequence[Mapping[str, Any]]) -> 
             yield Problem("storageClasses", "the list", reason, fix, level=WARNING)
 
 
-@only_warns
+@never_failing()
 def toleration_warnings(addon: Chart, settings: Settings) -> Iterator[Problem]:
     """Warn if the user's tolerations miss a taint that the nodes of this cluster have."""
 
@@ -110,7 +110,7 @@ def toleration_warnings(addon: Chart, settings: Settings) -> Iterator[Problem]:
     yield from dropped("node.tolerations", blocking, TOLERATE_ALL, harm)
 
 
-@only_warns
+@never_failing()
 def capability_warnings(cilium: CiliumSettings, own: Mapping[str, Any]) -> Iterator[Problem]:
     if value_at(cilium.values, "securityContext.privileged") is True:
         return

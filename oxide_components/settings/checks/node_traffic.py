@@ -13,7 +13,7 @@ from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.settings.patches.combined_patches import Document
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .node_profiles import ANY_ADDRESS, NodeProfile
 
@@ -150,7 +150,7 @@ class _IngressFirewall:
         return [str(ip) for ip in addresses if not any(ip in cidr for cidr in _NOT_PUBLIC)]
 
     def _edges(self) -> Iterator[int]:
-        entries = (entry for rule in self.rules for entry in list_at(rule, "ingress"))
+        entries = (*list_at(rule, "ingress") for rule in self.rules)
         for entry, key in product(entries, ("subnet", "except")):
             with suppress(ValueError):
                 cidr = IPv4Network(str(value_at(entry, key)), strict=False)
@@ -224,7 +224,7 @@ def _lockouts(profile: NodeProfile, firewall: _IngressFirewall) -> Iterator[tupl
         return
 
 
-@only_warns
+@never_failing()
 def _partly_closed_ports(
     profile: NodeProfile, firewall: _IngressFirewall, config: Sequence[Document]
 ) -> Iterator[tuple[str, str]]:

@@ -12,7 +12,7 @@ from oxide_components.common.facts.addressing import (
 )
 from oxide_components.common.facts.hetzner_limits import MAX_SERVERS_PER_NETWORK
 from oxide_components.errors import WARNING, Problem
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 
@@ -60,7 +60,7 @@ def range_problems(plan: AddressPlan, *, control_planes: int, workers: int) -> l
     ]
 
 
-@only_warns
+@never_failing()
 def range_warnings(plan: AddressPlan, *, nodes: int, growth: int = 0) -> Iterator[Problem]:
     """
     Yield warnings for CIDRs that work now, but may cause trouble after it is too late to change
@@ -180,7 +180,7 @@ def _free_pod_cidr(plan: AddressPlan) -> IPv4Network | None:
         areas = list(_CLUSTER_RANGES)
         taken = [plan.network, plan.services, IPv4Network(PUBLIC_GATEWAY)]
     for cidr in taken:
-        areas = [part for area in areas for part in _without(area, cidr)]
+        areas = [*_without(area, cidr) for area in areas]
     size = min(plan.pods.prefixlen, _SMALLEST_PROPOSAL)
     area = next((area for area in areas if area.prefixlen <= size), None)
     return area and next(area.subnets(new_prefix=size))

@@ -142,7 +142,7 @@ def image_version_problems(settings: Settings) -> Iterator[Problem]:
 def _needs_newer_talos(settings: Settings) -> bool:
     """Return whether the settings or patches add machine config documents that need Talos 1.14."""
     has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
-    texts = (text for texts in _patches(settings).values() for text in translated_patches(texts))
+    texts = (*translated_patches(texts) for texts in _patches(settings).values())
     return has_own or any(map(newer_parts, texts))
 
 
@@ -164,7 +164,7 @@ def pod_problems(settings: Settings) -> Iterator[Problem]:
             )
             fix = f"use {addresses} or less, or a lower network.nodeCidrMaskSize in a new cluster"
             yield Problem(path, str(pods), reason, fix)
-    is_lowered = any(pods for text in settings.talos.patches.all for pods in max_pods(text))
+    is_lowered = any(limit for text in settings.talos.patches.all for limit in max_pods(text))
     if addresses < KUBELET_MAX_PODS and not is_lowered:
         reason = (
             f"gives a node {addresses} pod addresses, fewer than the {KUBELET_MAX_PODS} pods that "

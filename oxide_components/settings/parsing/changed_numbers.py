@@ -8,7 +8,7 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.config_commands import inside
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.redaction import show
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, NUMBER, Setting
 
 from .raw_values import date_error
@@ -43,7 +43,7 @@ def changed_number(path: str, value: Any, setting: Setting, file: StackFile) -> 
     return None
 
 
-@only_warns
+@never_failing()
 def changed_numbers(path: str, value: Any, file: StackFile) -> Iterator[Problem]:
     """
     Yield warnings for unquoted numbers and dates in Helm values or a patch whose text is changed by

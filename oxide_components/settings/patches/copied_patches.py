@@ -6,7 +6,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any, Final
 
 from oxide_components.errors import WARNING, Problem
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .combined_patches import Document, last_value
 from .machine_config_patches import documents
@@ -30,7 +30,7 @@ _DEFAULT_DNS: Final = "10.96.0.10"
 """The address of the cluster DNS in Talos' default service CIDR."""
 
 
-@only_warns
+@never_failing()
 def placeholder_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     """Yield a warning for each variable that a tool such as talhelper was meant to fill in."""
     reason = "looks like a placeholder, but Oxide passes patches to Talos unchanged"
@@ -54,7 +54,7 @@ def _placeholders(path: str, text: str) -> list[str]:
     return [value.strip() for value in values if _PLACEHOLDER.fullmatch(value.strip())]
 
 
-@only_warns
+@never_failing()
 def cluster_dns_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     """Warn if kubelets give pods Talos' default DNS address, which this cluster does not have."""
     _, subnets = last_value(config, "cluster.network.serviceSubnets")
@@ -68,7 +68,7 @@ def cluster_dns_warnings(config: Sequence[Document]) -> Iterator[Problem]:
                 yield document.problem(path, _DEFAULT_DNS, reason, fix, level=WARNING)
 
 
-@only_warns
+@never_failing()
 def image_warnings(config: Sequence[Document], kubernetes_version: str) -> Iterator[Problem]:
     """Warn of each standard image that nodes get with another tag than the patch has."""
     # Without the version in the reason, the next upgrade does not repeat the warning.

@@ -36,7 +36,7 @@ def volumes_without_keys(patches: Iterable[str]) -> list[str]:
     Only these get Oxide's key. Talos would add a patch's keys to it, so it would still unlock the
     others.
     """
-    contents = [document for patch in patches for document in documents(patch)]
+    contents = [*documents(patch) for patch in patches]
     return [
         volume
         for volume in SYSTEM_VOLUMES

@@ -215,11 +215,7 @@ def patch_problems(
     if not parsed:
         return [Problem("", show(patch), "is empty")]
     own = {**_IN_EVERY_CLUSTER, **(own or {})}
-    problems = [
-        problem
-        for document in parsed
-        for problem in _document_problems(document, cluster_name, own)
-    ]
+    problems = [*_document_problems(document, cluster_name, own) for document in parsed]
     for piece in pieces_of(patch, is_worker=worker):
         problems += translation_problems(piece)
         if piece.path:

@@ -8,7 +8,7 @@ from typing import Final
 from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.common.formats.paths import as_text
 from oxide_components.errors import WARNING, Problem
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .combined_patches import Document, by_object, last_value
 
@@ -76,7 +76,7 @@ _MANIFESTS: Final = (
 _MANIFEST_KINDS: Final = ("KubeExternalManifestConfig", "KubeInlineManifestConfig")
 
 
-@only_warns
+@never_failing()
 def feature_warnings(
     config: Sequence[Document], control_plane: Sequence[Document]
 ) -> Iterator[Problem]:
@@ -123,7 +123,7 @@ def allows_discards(config: Sequence[Document]) -> bool:
     return bool(last_value(ephemeral, DISCARDS)[1])
 
 
-@only_warns
+@never_failing()
 def disk_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     own_kinds = [document.kind for document in config if not document.patch.setting]
     main = [document for document in config if document.kind is None]
@@ -153,7 +153,7 @@ def disk_warnings(config: Sequence[Document]) -> Iterator[Problem]:
         yield trim[-1].problem("kind", "FilesystemTrimConfig", reason, fix, level=WARNING)
 
 
-@only_warns
+@never_failing()
 def kubespan_warnings(config: Sequence[Document]) -> Iterator[Problem]:
     """For a cluster with BPF host routing, which bypasses the routing rules of KubeSpan."""
     path = "KubeSpanConfig.enabled"

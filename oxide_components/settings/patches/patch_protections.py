@@ -10,7 +10,7 @@ from oxide_components.common.facts.document_kinds import SYSTEM_VOLUMES
 from oxide_components.common.facts.naming import ETCD_BACKUP_ROLE
 from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.errors import WARNING, Position, Problem
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .combined_patches import Document, by_object, deletes, last_value
 
@@ -140,7 +140,7 @@ _OVERRIDES: Final = {
 """Values that override a default of Talos: a regex for the lowercase value, and its effect."""
 
 
-@only_warns
+@never_failing()
 def protection_warnings(config: Sequence[Document], *, is_worker: bool) -> Iterator[Problem]:
     """Name the patch that turns off a protection which a node would have without the user's."""
     own = [document for document in config if not document.patch.setting]

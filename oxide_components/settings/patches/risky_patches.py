@@ -12,7 +12,7 @@ from oxide_components.common.facts.document_kinds import (
 )
 from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
-from oxide_components.settings.policy import only_warns
+from oxide_components.settings.policy import never_failing
 
 from .combined_patches import (
     HETZNER_VOLUME,
@@ -54,7 +54,7 @@ def patch_warnings(
         yield from _dns_warnings(main, objects.get(("KubeCoreDNSConfig", ""), []))
 
 
-@only_warns
+@never_failing()
 def _volume_warnings(
     volume: Sequence[Document], ephemeral: Sequence[Document], *, has_csi: bool
 ) -> Iterator[Problem]:
@@ -96,7 +96,7 @@ def _fills_system_disk(ephemeral: Sequence[Document]) -> bool:
     return not (is_elsewhere or last_value(ephemeral, "provisioning.maxSize")[1])
 
 
-@only_warns
+@never_failing()
 def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> Iterator[Problem]:
     fixed = ISOLATION_TALOS
     is_affected = talos and talos.series == fixed.series and talos.numbers < fixed.numbers
@@ -116,7 +116,7 @@ def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> It
         )
 
 
-@only_warns
+@never_failing()
 def _pod_security_warnings(main: Sequence[Document]) -> Iterator[Problem]:
     reason = (
         "disables Pod Security, so anyone who can create a pod can take over its node and read "
@@ -147,7 +147,7 @@ def _enforced_levels(main: Sequence[Document]) -> Iterator[tuple[Document, Any]]
                 yield document, level
 
 
-@only_warns
+@never_failing()
 def _dns_warnings(main: Sequence[Document], own: Sequence[Document]) -> Iterator[Problem]:
     reason = "disables CoreDNS, and Oxide installs no other DNS server, so pods resolve no names"
     fix = "install a cluster DNS server yourself, or leave CoreDNS enabled"

@@ -82,13 +82,13 @@ def _translate(*patches: str, is_worker: bool) -> Sequence[Sequence[Piece]]:
 
 
 def pieces_of(*patches: str, is_worker: bool = False) -> list[Piece]:
-    return [piece for pieces in translate(patches, is_worker=is_worker) for piece in pieces]
+    return [*pieces for pieces in translate(patches, is_worker=is_worker)]
 
 
 def translated_patches(patches: Sequence[str], *, is_worker: bool = False) -> list[str]:
     """Return a node's patches for Talos. Translating the result again changes nothing."""
     pieces = pieces_of(*patches, is_worker=is_worker)
-    return [text for piece in pieces for text in without_standard_images(piece.text)]
+    return [*without_standard_images(piece.text) for piece in pieces]
 
 
 class _Translator:

@@ -201,7 +201,7 @@ def outputs_in(value: Any) -> list[Unresolved]:
     if isinstance(value, Unresolved):
         return [value]
     inner = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
-    return [output for child in inner for output in outputs_in(child)]
+    return [*outputs_in(child) for child in inner]
 
 
 def from_program(title: str, args: Mapping[str, Any]) -> dict[str, Any]:

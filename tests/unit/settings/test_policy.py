@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from oxide_components.errors import ATTENTION, ONLY_NEW, WARNING, Problem
-from oxide_components.settings.policy import fingerprints, judge, only_warns
+from oxide_components.settings.policy import fingerprints, judge, never_failing
 
 PROBLEM = Problem("workerPools[0].count", "7", "is odd", level=WARNING)
 
@@ -44,7 +44,7 @@ def test_a_moved_entry_is_unchanged_but_a_copy_is_new():
 
 
 def test_a_check_that_only_warns_keeps_its_warnings_if_it_raises():
-    @only_warns
+    @never_failing()
     def check():
         yield PROBLEM
         raise KeyError("port")

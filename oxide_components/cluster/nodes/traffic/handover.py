@@ -16,7 +16,7 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.clients.kubernetes.drain import pods_to_move
 from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.pods import Pod
-from oxide_components.clients.kubernetes.services import list_services
+from oxide_components.clients.kubernetes.services import Service
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.cluster.run_data.cluster_data import ClusterData
 from oxide_components.cluster.scheduling.forecast import Drain
@@ -62,7 +62,7 @@ class TrafficHandover:
             node = self._api.node(self._name)
             if node is None or not node.is_ready or node.no_network_reason or not self._peers():
                 return
-            services = list_services(self._api)
+            services = self._api.all(Service)
             if node.is_balancer_target:
                 self._targets = Targets(self._api, self._cluster, node, services)
             leaving = pods_to_move(self._api, self._name, comes_back=True, stays=stays)

@@ -8,7 +8,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import evict_pod
-from oxide_components.clients.kubernetes.pod_status import PodStatus
+from oxide_components.clients.kubernetes.pod_status import is_failing, keeps_crashing
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.services import Service
 from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim
@@ -89,13 +89,12 @@ class ServicePods:
 
     def _keeps_failing(self, pod: Pod) -> bool:
         """The redrain of a pod that is leaving may work."""
-        status = PodStatus(pod, self._api.now())
-        is_leaving = status.is_terminating or any(pod.uid == other.uid for other in self.evicted)
-        if is_leaving or not status.is_failing:
+        is_leaving = pod.is_terminating or any(pod.uid == other.uid for other in self.evicted)
+        if is_leaving or not is_failing(pod):
             return False
         now = time.monotonic()
         first_failure = self._first_failures.setdefault(pod.uid, now)
-        return status.keeps_crashing or now - first_failure >= _RETRY_TIME
+        return keeps_crashing(pod) or now - first_failure >= _RETRY_TIME
 
     def _exposed_among(
         self, services: Iterable[Service], nodes: Collection[str]

@@ -4,6 +4,9 @@ from dataclasses import replace
 
 import pytest
 
+from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.clients.kubernetes.release_objects import ReleaseObject
+from oxide_components.clients.kubernetes.workloads import Deployment
 from oxide_components.cluster.nodes.preview.announcement import DrainFacts, Effect
 from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.cluster.state.preview import read
@@ -91,7 +94,13 @@ def test_the_image_tag_of_an_add_on_is_masked(store):
         "status": {"readyReplicas": 1},
     }
 
-    assert workloads._component(store.client(), deployment, deployment, "").version == "[secret]"
+    expected = ReleaseObject(
+        release="", collection="", manifest=KubeObject(deployment), live=Deployment(deployment)
+    )
+
+    (component,) = workloads._workloads_and_missing(store.client(), [expected])
+
+    assert component.version == "[secret]"
 
 
 def test_the_summary_and_findings_of_a_verification_are_masked():
