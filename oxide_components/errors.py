@@ -5,9 +5,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal, Self
 
-from .config_commands import is_within, remove_command, set_command
-from .own_command import spelled
-from .redaction import without_credentials
+from oxide_components.messages.config_commands import is_within, remove_command, set_command
+from oxide_components.messages.own_command import spelled
+from oxide_components.messages.redaction import without_credentials
 
 Form = Literal["stack", "schema", "cluster", "composed", "pool"] | list[str]
 """

@@ -9,7 +9,7 @@ The Pulumi engine starts this process in every run. The program only declares re
 
 import gc
 
-from .grpc_forks import disable_fork_handlers
+from oxide_components.common.process.grpc_forks import disable_fork_handlers
 
 disable_fork_handlers()
 

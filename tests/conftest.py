@@ -5,8 +5,8 @@ from datetime import date
 
 import pytest
 
-from oxide_components import own_command
 from oxide_components.common.facts import versions
+from oxide_components.messages import own_command
 from tests.support.fakes.pulumi.dict_life_cycle import new_run
 from tests.support.recording import shared_loop
 

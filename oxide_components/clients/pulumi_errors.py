@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from oxide_components.errors import OxideError
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 
 PASSPHRASE: Final = "PULUMI_CONFIG_PASSPHRASE"
 _PASSPHRASE_FILE: Final = f"{PASSPHRASE}_FILE"

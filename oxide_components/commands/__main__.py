@@ -2,7 +2,7 @@
 
 # ruff: noqa: E402  the imports have to follow the setting of gRPC
 
-from oxide_components.grpc_forks import disable_fork_handlers
+from oxide_components.common.process.grpc_forks import disable_fork_handlers
 
 disable_fork_handlers()
 

@@ -19,7 +19,7 @@ from oxide_components.common.facts.certificates import expiry_notice, has_expire
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 
 from .advice import for_stack
 from .state.recorded_cluster import recorded_cluster

@@ -4,7 +4,7 @@ import re
 import shlex
 from typing import Final
 
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 
 _ADVISED: Final = re.compile(
     r"(?:`pulumi (?:config (?:set|rm)|up|refresh|destroy|state unprotect)"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, ROLE_WORKER
 from oxide_components.engine.oxide_version import version_with_commit
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 
 from .usage import Parser
 from .verify.checks import IMAGE, Check

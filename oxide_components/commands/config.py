@@ -16,8 +16,8 @@ from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.components.machine_config.dry_run import DesiredConfig, receiving
 from oxide_components.errors import OxideError, listed
-from oxide_components.own_command import spelled
-from oxide_components.redaction import SECRET_TEXT
+from oxide_components.messages.own_command import spelled
+from oxide_components.messages.redaction import SECRET_TEXT
 
 from .output.streams import unfiltered_stdout
 from .plan.preview import next_run

@@ -10,8 +10,8 @@ lazy from rich.console import Console
 lazy from rich.syntax import Syntax
 
 from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
-from oxide_components.redaction import show
+from oxide_components.messages.own_command import spelled
+from oxide_components.messages.redaction import show
 
 _PACKAGED: Final = Path(__file__).with_name("pages")
 """setup.py copies the manual here. A checkout does not have this directory."""

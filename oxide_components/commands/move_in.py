@@ -34,7 +34,7 @@ from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.user_files import read_text, secrets_problem, whole_path
 from oxide_components.common.process.private_files import scratch_directory
 from oxide_components.errors import ConfigError, OxideError
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 from oxide_components.settings.cluster_config import ClusterConfig
 
 SECRETS: Final = Path("secrets.yaml")

@@ -5,8 +5,8 @@ from collections.abc import Collection, Sequence
 from difflib import get_close_matches
 from typing import Final, NoReturn
 
-from oxide_components.own_command import spelled
-from oxide_components.redaction import show, without_credentials
+from oxide_components.messages.own_command import spelled
+from oxide_components.messages.redaction import show, without_credentials
 
 _ADVICE: Final = {
     ("up", "apply", "deploy"): "to create or change the cluster, run `pulumi up`",

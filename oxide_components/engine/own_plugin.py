@@ -18,7 +18,7 @@ from oxide_components.common.formats.project_file import (
     read_project,
 )
 from oxide_components.errors import OxideError
-from oxide_components.own_command import installed_command
+from oxide_components.messages.own_command import installed_command
 
 _PLUGIN = "pulumi-resource-oxide"
 

@@ -6,7 +6,7 @@ from typing import Final
 import pulumi
 
 from oxide_components.errors import Form, reads_stack
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 lazy from oxide_components.settings.argument_messages import with_arguments
 
 from .resource import PACKAGE

@@ -22,9 +22,9 @@ from oxide_components.common.facts.firewall_rules import CURRENT, normalise
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.common.mocked import is_offline
 from oxide_components.common.private_names import require
-from oxide_components.config_commands import set_command
 from oxide_components.errors import ATTENTION, ConfigError, Form, Problem, listed
-from oxide_components.redaction import SECRET_TEXT, without_credentials
+from oxide_components.messages.config_commands import set_command
+from oxide_components.messages.redaction import SECRET_TEXT, without_credentials
 
 from .argument_messages import OVERRIDES, for_overrides, for_program, with_arguments
 from .catalogue import Catalogue, Hetzner

@@ -9,7 +9,7 @@ from typing import Any
 
 from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.errors import Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 
 from .cilium_values import merge
 from .helm_switches import MODES, POD_ROUTES, Switches, switch_paths

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from oxide_components.common.facts import hetzner_limits, naming
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, in_turn, server_name
 from oxide_components.errors import WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 
 from .policy import need, never_failing
 from .schema.entries import WorkerPoolConfig

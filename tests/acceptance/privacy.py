@@ -10,7 +10,7 @@ from oxide_components.cluster.state.secret_strings import credentials_in, random
 from oxide_components.cluster.state.state import State
 from oxide_components.commands.output.secret_mask import SecretMask
 from oxide_components.commands.output.streams import printable
-from oxide_components.redaction import SECRET_TEXT, without_credentials
+from oxide_components.messages.redaction import SECRET_TEXT, without_credentials
 
 _ADDRESS = re.compile(
     r"(?<!\d)\d{1,3}(?:\.\d{1,3}){3}(?!\d)"

@@ -14,7 +14,7 @@ from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.process.progress import stop_if_interrupted
-from oxide_components.redaction import without_values
+from oxide_components.messages.redaction import without_values
 
 from .config_errors import installer_errors
 from .talosctl import NoAnswerError, Talosctl, TalosError

@@ -5,7 +5,7 @@ from contextlib import suppress
 from typing import Final
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.redaction import without_values
+from oxide_components.messages.redaction import without_values
 
 from .controllers import FIX, failures_of
 from .node_api import TalosNode

@@ -15,12 +15,12 @@ from typing import Self
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.talosctl_versions import TALOSCTL_PAGE, talosctl_problem
 from oxide_components.common.process.failed_requests import failed_request
+from oxide_components.common.process.grpc_forks import has_fork_handlers
 from oxide_components.common.process.private_files import descriptors, private_file
 from oxide_components.common.process.progress import is_interrupted
 from oxide_components.common.process.watchdog import when_engine_is_gone
 from oxide_components.errors import OxideError
-from oxide_components.grpc_forks import has_fork_handlers
-from oxide_components.redaction import without_values
+from oxide_components.messages.redaction import without_values
 
 _running: set[subprocess.Popen[str]] = set()
 _MISSING = (

@@ -14,7 +14,7 @@ from oxide_components.clients.kubernetes.kinds import CustomResourceDefinition
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.process.progress import log_progress
 from oxide_components.errors import OxideError
-from oxide_components.redaction import redacted, without_credentials
+from oxide_components.messages.redaction import redacted, without_credentials
 from oxide_components.settings.checks.manifest_size import MAX_MANIFEST_SIZE, oversized_manifest
 
 SOURCE_URL: Final = "https://raw.githubusercontent.com/kubernetes-sigs/gateway-api/{}/config/crd/{}/gateway.networking.k8s.io_{}.yaml"

@@ -20,7 +20,7 @@ from oxide_components.common.facts.naming import ETCD_BACKUP_ROLE
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.engine.properties import is_fully_known
 from oxide_components.errors import Problem, listed
-from oxide_components.redaction import SECRET_TEXT
+from oxide_components.messages.redaction import SECRET_TEXT
 from oxide_components.settings.chart_lists import is_encrypted, mappings_in
 from oxide_components.settings.patches.combined_patches import documents_of
 from oxide_components.settings.patches.patch_protections import (

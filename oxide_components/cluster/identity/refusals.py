@@ -8,9 +8,9 @@ from oxide_components.cluster.addons.gateway_source import unavailable_reason
 from oxide_components.cluster.hetzner.conflicts import conflicts
 from oxide_components.cluster.nodes.omitted_pools import is_composed, omission_refusal
 from oxide_components.common.facts.versions import gateway_api_of
-from oxide_components.config_commands import set_command
 from oxide_components.engine.compression import unpack
 from oxide_components.engine.properties import is_known
+from oxide_components.messages.config_commands import set_command
 from oxide_components.settings.helm_switches import POD_ROUTES
 
 from .props import SETTING, IdentityProps

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.redaction import SECRET_TEXT, without_credentials
+from oxide_components.messages.redaction import SECRET_TEXT, without_credentials
 from oxide_components.settings.patches.machine_config_patches import SECRET_PATHS
 from oxide_components.settings.patches.translation import translated_patches
 

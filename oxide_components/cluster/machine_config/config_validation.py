@@ -40,7 +40,7 @@ from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.history import HistoryProps
 from oxide_components.engine.properties import Secret, is_known, load, record
 from oxide_components.errors import WARNING, Level, Problem, listed
-from oxide_components.redaction import SECRET_TEXT, on_one_line, without_values
+from oxide_components.messages.redaction import SECRET_TEXT, on_one_line, without_values
 from oxide_components.settings.checks.node_profiles import NodeProfile
 from oxide_components.settings.checks.profile_checks import profile_problems
 from oxide_components.settings.patches.combined_patches import Patch, documents_of

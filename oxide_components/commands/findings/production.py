@@ -13,8 +13,8 @@ from oxide_components.cluster.state.records import AutoscaledPoolRecord, Identit
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
-from oxide_components.config_commands import set_command
 from oxide_components.errors import listed
+from oxide_components.messages.config_commands import set_command
 
 PAGE: Final = "docs/production.md"
 

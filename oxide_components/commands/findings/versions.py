@@ -4,7 +4,7 @@ from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.naming import LABEL_KUBERNETES_ATTEMPT
 from oxide_components.common.facts.versions import newest, oldest, parse, parse_talos
-from oxide_components.config_commands import set_command
+from oxide_components.messages.config_commands import set_command
 from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 
 from .hetzner import is_replaceable

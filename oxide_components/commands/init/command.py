@@ -19,8 +19,8 @@ from oxide_components.common.formats.project_file import (
 )
 from oxide_components.common.process.atomic_files import NewFile, write_files
 from oxide_components.errors import OxideError
-from oxide_components.own_command import installed_command, spelled
-from oxide_components.redaction import show
+from oxide_components.messages.own_command import installed_command, spelled
+from oxide_components.messages.redaction import show
 
 from .default_provider import without_default_provider
 from .plugin_entry import DIRECTORY, with_entry

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from oxide_components.clients.hetzner.client import ERRORS
 from oxide_components.errors import OxideError
-from oxide_components.redaction import SECRET_TEXT, without_credentials
+from oxide_components.messages.redaction import SECRET_TEXT, without_credentials
 from oxide_components.settings.catalogue import Catalogue, Hetzner
 from oxide_components.settings.parsing.unknown_keys import TOKEN
 

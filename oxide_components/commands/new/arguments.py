@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from oxide_components.errors import OxideError
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 
 from .config_paths import short_key
 

@@ -16,9 +16,9 @@ from pathlib import Path
 from oxide_components.clients.pulumi_errors import PulumiError, passphrase_command
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.formats.project_file import find_project_file, read_project
-from oxide_components.config_commands import set_command
 from oxide_components.errors import OxideError
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.config_commands import set_command
+from oxide_components.messages.redaction import without_credentials
 from oxide_components.settings.parsing.unknown_keys import TOKEN
 
 from . import dependency, dialogue

@@ -13,7 +13,7 @@ from oxide_components.common.facts.tools import OLDEST_PYTHON
 from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import OxideError
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 
 from .wheel import repack
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
 
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 from oxide_components.settings.schema.declaration import SECRET
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 

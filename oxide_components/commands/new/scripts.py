@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from oxide_components.common.process.atomic_files import NewFile, write_files
-from oxide_components.redaction import SECRET_TEXT, without_credentials
+from oxide_components.messages.redaction import SECRET_TEXT, without_credentials
 
 RELEASED: Final = frozenset(
     {

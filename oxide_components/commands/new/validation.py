@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from oxide_components.errors import WARNING, ConfigError, Problem
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.checks.all_checks import problems, with_defaults
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys

@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import Final
 from urllib.parse import quote, quote_plus
 
-from oxide_components.redaction import SECRET_TEXT
+from oxide_components.messages.redaction import SECRET_TEXT
 
 from .names import name_spans
 

@@ -24,7 +24,7 @@ from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT, Survey, T
 from oxide_components.commands.terminal import plain_text, print_report, spans
 from oxide_components.common.facts.versions import KUBERNETES_ENDS, parse
 from oxide_components.errors import OxideError, listed
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 from oxide_components.settings.cost import Span
 
 from .claims import claim_losses

@@ -17,7 +17,7 @@ from oxide_components.commands.terminal import print_report
 from oxide_components.common.formats.user_files import private_keys
 from oxide_components.common.process.progress import is_interrupted, log_progress, on_terminal
 from oxide_components.errors import OxideError
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 
 from . import backup, billed, machines, network
 from .checks import IMAGE, Check, Result, skipped

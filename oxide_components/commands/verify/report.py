@@ -10,7 +10,7 @@ from oxide_components.commands.output.streams import publishable
 from oxide_components.commands.report_blocks import Block, Line, Styled, Table, Tone
 from oxide_components.commands.terminal import spans
 from oxide_components.errors import listed
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 
 from .checks import Check, Result, Status
 

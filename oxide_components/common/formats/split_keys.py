@@ -9,9 +9,9 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from oxide_components.config_commands import inside
 from oxide_components.errors import Problem
-from oxide_components.redaction import show
+from oxide_components.messages.config_commands import inside
+from oxide_components.messages.redaction import show
 
 _MAPS: Final = {
     r"(?i:annotations|labels|nodeSelector|sysctls|sysfs|parameters|limits|requests|nodeTaints)": (),

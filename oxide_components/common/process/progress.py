@@ -17,7 +17,7 @@ from pulumi.runtime.proto import engine_pb2
 
 from oxide_components.common.facts.naming import PLAN_DATA
 from oxide_components.errors import OxideError
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 
 from .failed_requests import failed_request, watching_requests
 

@@ -15,7 +15,7 @@ from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHist
 from oxide_components.common.process.orphans import end_orphans
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import OxideError, Problem
-from oxide_components.redaction import without_credentials
+from oxide_components.messages.redaction import without_credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.policy import fingerprints, judge
 

@@ -34,7 +34,7 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input, dump
 from oxide_components.engine.scope import Scope
 from oxide_components.errors import reads_stack
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 from oxide_components.provider.addons.cloud_nodes import CloudNodes
 from oxide_components.provider.addons.existing_classes import ExistingClasses, ExistingClassesProps
 from oxide_components.provider.addons.random_secrets import Passphrase, PassphraseProps

@@ -14,7 +14,7 @@ from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.engine.component import none_if_skipped, none_if_unknown
 from oxide_components.errors import counted, listed
-from oxide_components.own_command import command
+from oxide_components.messages.own_command import command
 from oxide_components.settings.policy import never_failing
 
 

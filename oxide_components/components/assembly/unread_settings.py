@@ -9,8 +9,8 @@ import pulumi
 
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.project_file import find_project_file, read_project
-from oxide_components.config_commands import inside
 from oxide_components.errors import is_argument, reads_stack
+from oxide_components.messages.config_commands import inside
 from oxide_components.settings.argument_messages import POOL_ARGUMENTS
 from oxide_components.settings.checks.all_checks import with_defaults
 from oxide_components.settings.cluster_config import ClusterConfig

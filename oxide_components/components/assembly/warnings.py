@@ -19,7 +19,7 @@ from oxide_components.engine.component import apply_all
 from oxide_components.engine.history import previous_history
 from oxide_components.engine.wording import worded
 from oxide_components.errors import Problem
-from oxide_components.redaction import SECRET_TEXT
+from oxide_components.messages.redaction import SECRET_TEXT
 from oxide_components.settings.checks.all_checks import default_warnings
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.needs import needs

@@ -34,7 +34,7 @@ from oxide_components.engine.component import (
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded_for
-from oxide_components.own_command import spelled
+from oxide_components.messages.own_command import spelled
 from oxide_components.provider.hetzner.deletion_resource import SUFFIX, Deletion
 from oxide_components.provider.hetzner.server_types import ServerTypes
 

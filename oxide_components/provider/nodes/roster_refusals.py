@@ -12,9 +12,9 @@ from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
-from oxide_components.config_commands import set_command
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
+from oxide_components.messages.config_commands import set_command
 
 _MOST_AT_ONCE = 2
 

@@ -18,7 +18,7 @@ from oxide_components.common.facts.versions import (
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.common.formats.split_keys import split_keys
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.helm_switches import POD_ROUTES
 from oxide_components.settings.patches.machine_config_patches import documents
 from oxide_components.settings.patches.translation import translated_patches

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from oxide_components.common.formats.spellings import SWITCHES
 from oxide_components.common.formats.user_files import key_file_problem, secrets_problem
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.redaction import SECRET_TEXT, show
+from oxide_components.messages.redaction import SECRET_TEXT, show
 from oxide_components.settings.etcd_snapshots import ENCRYPTED, IN_STORAGE, LATEST, snapshot_problem
 from oxide_components.settings.schema.invalid_values import until_invalid
 from oxide_components.settings.schema.settings import BackupSettings, Settings, SnapshotBucket

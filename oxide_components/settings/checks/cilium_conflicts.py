@@ -15,7 +15,7 @@ from typing import Any, Final
 from oxide_components.common.facts.addressing import RFC1918, AddressPlan
 from oxide_components.common.formats.paths import as_text, list_at, value_at
 from oxide_components.errors import ONLY_NEW, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.policy import never_failing
 
 _OPTIONS: Final = {

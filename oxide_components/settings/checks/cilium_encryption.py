@@ -8,7 +8,7 @@ from typing import Final
 from oxide_components.common.facts.versions import Minor, Version, parse
 from oxide_components.common.formats.paths import as_text, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 from oxide_components.settings.schema.settings import Settings
 

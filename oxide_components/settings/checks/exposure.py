@@ -9,9 +9,9 @@ from typing import Final
 from oxide_components.common.facts.firewall_rules import DEFAULT_WORKER_INGRESS_PORTS
 from oxide_components.common.facts.kubernetes_labels import qualified_name_problem
 from oxide_components.common.facts.naming import CONTROL_PLANE_POOL, is_dns_name, server_name
-from oxide_components.config_commands import inside
 from oxide_components.errors import ATTENTION, WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.config_commands import inside
+from oxide_components.messages.redaction import show
 from oxide_components.settings.schema.invalid_values import known
 from oxide_components.settings.schema.settings import Settings
 

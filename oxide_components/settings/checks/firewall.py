@@ -18,7 +18,7 @@ from oxide_components.common.facts.firewall_rules import (
 )
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.errors import ATTENTION, WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.invalid_values import InvalidSettingError, until_invalid
 lazy from oxide_components.settings.schema.settings import ExtraRule, Role, Settings

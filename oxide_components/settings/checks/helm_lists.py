@@ -8,7 +8,7 @@ from typing import Any, Final
 from oxide_components.clients.kubernetes.scheduling import tolerates
 from oxide_components.common.formats.paths import find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.chart_lists import (
     ENCRYPTION_PARAMETERS,
     TOLERATE_ALL,

@@ -16,7 +16,7 @@ from oxide_components.common.facts.naming import LABEL_CLUSTER
 from oxide_components.common.facts.ports import KUBEPRISM_HOST
 from oxide_components.common.formats.paths import as_text, find, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.cilium_values import cilium_values, merge
 from oxide_components.settings.helm_switches import MODES, switch_paths
 from oxide_components.settings.schema.charts import CiliumModes

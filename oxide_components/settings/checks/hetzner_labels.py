@@ -9,9 +9,9 @@ from oxide_components.common.facts.kubernetes_labels import (
     qualified_name_problem,
 )
 from oxide_components.common.facts.naming import is_reserved_label
-from oxide_components.config_commands import inside
 from oxide_components.errors import Problem
-from oxide_components.redaction import show
+from oxide_components.messages.config_commands import inside
+from oxide_components.messages.redaction import show
 
 _HETZNER_PREFIX: Final = "hetzner.cloud/"
 

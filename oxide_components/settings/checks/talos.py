@@ -13,7 +13,7 @@ from oxide_components.common.facts.image_factory import ISCSI_TOOLS, schematic_i
 from oxide_components.common.facts.naming import api_hostname
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.errors import WARNING, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.patches.disk_encryption import has_disk_keys
 from oxide_components.settings.patches.machine_config_patches import max_pods, user_patch_problems
 from oxide_components.settings.patches.newer_documents import newer_parts

@@ -8,7 +8,7 @@ from typing import Final
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.talosctl_versions import MINIMUM_TALOSCTL, talosctl_for
 from oxide_components.common.facts.versions import TALOS_RELEASES, Minor, Version, parse, version_of
-from oxide_components.config_commands import set_command
+from oxide_components.messages.config_commands import set_command
 
 from .version_skew import UNTESTED, skew_problems
 

@@ -13,9 +13,9 @@ from oxide_components.common.facts.naming import (
     server_name,
 )
 from oxide_components.common.facts.versions import AUTOSCALER_SINCE, parse
-from oxide_components.config_commands import inside
 from oxide_components.errors import Problem, listed, refuse
-from oxide_components.redaction import show
+from oxide_components.messages.config_commands import inside
+from oxide_components.messages.redaction import show
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.patches.machine_config_patches import user_patch_problems
 from oxide_components.settings.schema.declaration import from_program, outputs_in

@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from oxide_components.common.formats import go_yaml
-from oxide_components.config_commands import inside
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.config_commands import inside
+from oxide_components.messages.redaction import show
 from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, NUMBER, Setting
 

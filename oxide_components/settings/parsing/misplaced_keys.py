@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from oxide_components.common.facts.hetzner_limits import ZONES
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.policy import unless_recorded
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 

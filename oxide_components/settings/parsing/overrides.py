@@ -6,7 +6,7 @@ from typing import Any
 
 from oxide_components.common.formats.paths import as_text
 from oxide_components.common.formats.spellings import SWITCHES
-from oxide_components.config_commands import inside
+from oxide_components.messages.config_commands import inside
 from oxide_components.settings.schema.declaration import (
     BOOL_OR_MAPPING,
     Setting,

@@ -10,9 +10,9 @@ from oxide_components.common.formats.paths import as_text
 from oxide_components.common.formats.spellings import SWITCHES, tidy, visible
 from oxide_components.common.formats.split_keys import split_key
 from oxide_components.common.formats.user_files import with_variables
-from oxide_components.config_commands import inside, set_command
 from oxide_components.errors import ATTENTION, MAPPING_WITH_KEYS, ONLY_NEW, WARNING, Level, Problem
-from oxide_components.redaction import SECRET_TEXT, show
+from oxide_components.messages.config_commands import inside, set_command
+from oxide_components.messages.redaction import SECRET_TEXT, show
 from oxide_components.settings.mode_selection import ModeSelection
 from oxide_components.settings.patches.secret_patches import PatchWithSecrets, SecretPatch
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded

@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from oxide_components.errors import Problem, is_argument
-from oxide_components.redaction import SECRET_TEXT, show
+from oxide_components.messages.redaction import SECRET_TEXT, show
 from oxide_components.settings.patches.secret_patches import SecretPatch
 from oxide_components.settings.policy import Verdict, assumed_history, fingerprint, judge
 

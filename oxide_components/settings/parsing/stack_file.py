@@ -10,7 +10,7 @@ import yaml
 
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
-from oxide_components.config_commands import inside, is_within
+from oxide_components.messages.config_commands import inside, is_within
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY
 
 _SUFFIXES: Final = ("yaml", "yml", "json")

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from oxide_components.common.formats.spellings import bare
-from oxide_components.config_commands import inside, remove_command, set_command
 from oxide_components.errors import Problem
-from oxide_components.redaction import show, without_credentials
+from oxide_components.messages.config_commands import inside, remove_command, set_command
+from oxide_components.messages.redaction import show, without_credentials
 from oxide_components.settings.permanent import PERMANENT_PATHS, if_created_with
 from oxide_components.settings.schema.declaration import NEVER_SHOWN, SECRET, Setting, settings_of
 from oxide_components.settings.schema.settings import SETTINGS_BY_KEY

@@ -22,7 +22,7 @@ from oxide_components.common.facts.document_kinds import (
 from oxide_components.common.facts.versions import Minor
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
-from oxide_components.redaction import SECRET_TEXT, show
+from oxide_components.messages.redaction import SECRET_TEXT, show
 
 from .machine_config_patches import documents
 from .newer_documents import newer_part

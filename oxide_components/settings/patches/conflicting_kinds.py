@@ -12,7 +12,7 @@ from oxide_components.common.facts.document_kinds import (
 )
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.errors import WARNING, Position, Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 
 from .newer_documents import is_deletion
 from .translation import Piece

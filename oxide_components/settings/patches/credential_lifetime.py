@@ -7,7 +7,7 @@ from typing import Any, Final
 from oxide_components.common.facts.certificates import LIFETIME_PATH, MIN_LIFETIME
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import Problem
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 
 _PART: Final = re.compile(r"((?<!\d)\d++\.?\d*+|\.\d+)(h|ms|m|s|[uµμ]s|ns)")
 _SECONDS: Final = {"h": 3600, "m": 60, "s": 1, "ms": 1e-3, "ns": 1e-9}

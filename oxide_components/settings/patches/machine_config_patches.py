@@ -24,9 +24,9 @@ from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.patch_text import doubts, flaw
 from oxide_components.common.formats.paths import as_text, list_at, value_at
 from oxide_components.common.formats.split_keys import split_keys
-from oxide_components.config_commands import set_command
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Position, Problem
-from oxide_components.redaction import SECRET_TEXT, show
+from oxide_components.messages.config_commands import set_command
+from oxide_components.messages.redaction import SECRET_TEXT, show
 from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 
 from .conflicting_kinds import INSTALLED, as_written, no_effect_problems, translation_problems

@@ -13,7 +13,7 @@ from typing import Final, Self
 from oxide_components.common.facts.document_kinds import CONFLICTING_KINDS
 from oxide_components.common.formats import go_yaml
 from oxide_components.errors import LinePosition, Position, Problem
-from oxide_components.redaction import SECRET_TEXT, redacted, unknown_keys, without_values
+from oxide_components.messages.redaction import SECRET_TEXT, redacted, unknown_keys, without_values
 
 _FIELDS: Final = [rf"{kind}\.{key}" for kind, keys in CONFLICTING_KINDS.items() for key in keys]
 _TRANSLATED: Final = "|".join((*_FIELDS, *CONFLICTING_KINDS, r"ResolverConfig\.hostDNS"))

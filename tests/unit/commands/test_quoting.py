@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from markdown_it import MarkdownIt
 
 from oxide_components.commands.plan.command import Plan, as_text
-from oxide_components.config_commands import inside, remove_command, set_command
 from oxide_components.errors import Problem
+from oxide_components.messages.config_commands import inside, remove_command, set_command
 
 KEYS = ["it's", "a'$(touch ran)'b", "$(touch ran)", "a;touch ran", "a b", "*", "-x", "a\\b"]
 

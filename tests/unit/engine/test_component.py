@@ -6,7 +6,7 @@ import pulumi
 import pytest
 
 from oxide_components.engine.component import with_explanation
-from oxide_components.redaction import without_values
+from oxide_components.messages.redaction import without_values
 
 UNKNOWN = """1 error occurred:
 \t* unknown keys found during decoding:

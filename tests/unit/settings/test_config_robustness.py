@@ -11,8 +11,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from oxide_components.common.facts.naming import server_name
-from oxide_components.config_commands import inside
 from oxide_components.errors import ConfigError
+from oxide_components.messages.config_commands import inside
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.patches.machine_config_patches import OWNED_PATHS, SECRET_PATHS
 from oxide_components.settings.schema.declaration import settings_of

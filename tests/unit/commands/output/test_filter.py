@@ -13,7 +13,7 @@ import pytest
 
 from oxide_components.cluster.state.secret_strings import credentials_in, parts_of
 from oxide_components.commands.output.streams import filtered_output, hide, publishable
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from tests.support import ROOT
 
 KEY = "Zq81hTr0pLw5Xc7Vb2Nm4Kd9Gs3Fj6Ya"

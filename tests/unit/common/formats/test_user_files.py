@@ -26,7 +26,7 @@ from oxide_components.common.formats.user_files import (
     secrets_problem,
     whole_path,
 )
-from oxide_components.redaction import show
+from oxide_components.messages.redaction import show
 from oxide_components.settings.etcd_snapshots import snapshot_source
 from oxide_components.settings.schema.settings import SnapshotBucket
 

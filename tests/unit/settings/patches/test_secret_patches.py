@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from oxide_components.errors import ConfigError
-from oxide_components.redaction import without_values
+from oxide_components.messages.redaction import without_values
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.patches.secret_patches import talos_reason
 from tests.support.stack_values import pool, raw

@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from oxide_components import own_command
 from oxide_components.commands.advice import for_stack
 from oxide_components.common.process.progress import log_warning, on_terminal
 from oxide_components.errors import OxideError, Problem
-from oxide_components.own_command import command, installed_command, spelled
+from oxide_components.messages import own_command
+from oxide_components.messages.own_command import command, installed_command, spelled
+from oxide_components.messages.redaction import show
 from oxide_components.provider.bootstrap.api_gate import ApiGate, ApiGateLifeCycle
-from oxide_components.redaction import show
 from tests.support.certificates import kubeconfig, talosconfig
 from tests.support.fakes.commands.surveyed_cluster import SurveyedCluster
 from tests.support.fakes.pulumi.engine import Engine, FailedError

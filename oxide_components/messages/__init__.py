@@ -1,0 +1,1 @@
+"""Writes values and commands for messages: without secrets, and ready to paste."""
