@@ -6,8 +6,9 @@ A node is kept by:
 - a bound PVC whose volume is on its disk, even if no pod uses it (`LocalDisk.holds`);
 - the `hostPath` of a pod in a user volume, unless it is a DaemonSet's (`LocalDisk.host_paths`).
 
-A user volume on a Hetzner volume keeps no node. Each action that erases a disk, or may lock it,
-gets `local_data` from the forecast of a removal in `scheduling/forecast`.
+An ephemeral PVC and a user volume on a Hetzner volume keep no node, and replicated storage only
+causes a warning. Each action that erases a disk, or may lock it, gets `local_data` from the
+forecast of a removal in `scheduling/forecast`.
 """
 
 import re

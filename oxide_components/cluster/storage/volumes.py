@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
 from functools import cached_property
 
@@ -11,7 +12,14 @@ from oxide_components.clients.kubernetes.volumes import PersistentVolume, Persis
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 
 from .comparison import Comparison
-from .labels import OwnerLabels, claim_uid, is_of_driver, labelled_claim, labelled_pv
+from .labels import (
+    OwnerLabels,
+    claim_uid,
+    is_of_driver,
+    labelled_claim,
+    labelled_pv,
+    may_be_shortened,
+)
 
 
 class VolumeState(StrEnum):
@@ -88,6 +96,15 @@ class ClusterVolume:
             case VolumeState.CREATING:
                 return is_after_restore
         return False
+
+    def claim_awaited_since(self, restored_at: datetime) -> str | None:
+        """Name the PVC that a volume from before a restore still waits for, reserved or not."""
+        if self.volume.created > restored_at or not self.is_for_claim or self.is_replaced:
+            return None
+        if self.pv:
+            return None if self.pv.claim_uid else self.pv.claim_name
+        # `oxide reconnect` learns a longer name only from the PVC, so that has to be created.
+        return None if may_be_shortened(self.volume) else labelled_claim(self.volume)
 
     @property
     def is_needed(self) -> bool:

@@ -1,16 +1,13 @@
 """Finds the volumes from before a restore that still wait for their PVC, even after a refresh."""
 
-from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.cluster.bootstrap.restore_label import last_restore, restore_time
 
-from .comparison import Comparison, gate_comparison
-from .labels import labelled_claim, may_be_shortened
+from .comparison import gate_comparison
 from .volumes import cluster_volumes
 
 
@@ -28,16 +25,8 @@ def waiting_volumes(props: ApiGateProps) -> list[WaitingVolume]:
     api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
     if restored_at is None or not first_ready(api, api.servers):
         return []
-    return list(_older_than(restored_at, gate_comparison(props, api)))
-
-
-def _older_than(time: datetime, comparison: Comparison) -> Iterator[WaitingVolume]:
-    for entry in cluster_volumes(comparison):
-        volume, pv = entry.volume, entry.pv
-        if volume.created > time or not entry.is_for_claim or entry.is_replaced:
-            continue
-        if pv and pv.claim_name and not pv.claim_uid:
-            yield WaitingVolume(id=volume.id, claim=pv.claim_name, is_reserved=True)
-        # `oxide reconnect` learns a longer name only from the PVC, so that has to be created.
-        elif pv is None and not may_be_shortened(volume):
-            yield WaitingVolume(id=volume.id, claim=labelled_claim(volume), is_reserved=False)
+    return [
+        WaitingVolume(id=entry.volume.id, claim=claim, is_reserved=entry.pv is not None)
+        for entry in cluster_volumes(gate_comparison(props, api))
+        if (claim := entry.claim_awaited_since(restored_at))
+    ]

@@ -71,7 +71,7 @@ class CloudCleanupProps(ClusterNetwork):
 
 def destroyed_balancers(project: Project, network: ClusterNetwork) -> list[BoundLoadBalancer]:
     """
-    Return the load balancers that a destroy deletes, or only detaches if they are protected.
+    Return the Services' load balancers that a destroy deletes, or detaches if they are protected.
 
     Without the cluster's servers, its own can look unsure. So those count too, and `DestroyGuard`
     has refused the destroy for any that was unsure before.

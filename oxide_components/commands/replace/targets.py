@@ -27,6 +27,7 @@ from oxide_components.cluster.state.records import (
     RosterRecord,
     ServerRecord,
 )
+from oxide_components.cluster.state.servers import last_known_server_ids
 from oxide_components.cluster.state.state import State
 from oxide_components.commands.state.stack import PulumiCli, accounts_of, exported
 from oxide_components.common.facts.certificates import has_expired
@@ -139,8 +140,9 @@ class _TargetFinder:
         handovers.record_staying(())
         if uid := uid_of(self._state, name):
             handovers.record_uid(uid)
+        known_ids = last_known_server_ids(self._state)
         nodes = (node for node in self._nodes.values() if node.cluster_name == name)
-        ids = {node.node_name: node.server_id for node in nodes}
+        ids = {node.node_name: known_ids[node.node_name] for node in nodes}
         servers = Project.of(run, name).by_node(ids)
         # After a failed run, the outputs also list the control planes that have yet to leave.
         before = roster.results(RosterProps).control_planes
