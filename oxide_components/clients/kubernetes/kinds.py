@@ -18,6 +18,12 @@ class ServiceAccount(KubeObject):
     plural = "serviceaccounts"
 
 
+class PostgresCluster(KubeObject):
+    """A database of CloudNativePG."""
+
+    is_recovered = flag("spec.bootstrap.recovery")
+
+
 class Event(KubeObject):
     plural = "events"
 

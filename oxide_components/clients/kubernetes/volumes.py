@@ -59,6 +59,13 @@ class PersistentVolumeClaim(KubeObject):
     request = text("spec.resources.requests.storage", "0")
     access_modes = texts("spec.accessModes")
     volume_mode = text("spec.volumeMode")
+    _data_source = flag("spec.dataSource")
+    _data_source_ref = flag("spec.dataSourceRef")
+
+    @property
+    def names_its_data(self) -> bool:
+        """Whether it asks for a certain PV or for a copy, instead of an empty volume."""
+        return bool(self.volume_name) or self._data_source or self._data_source_ref
 
     def unbound_copy(self, storage_class: str) -> dict[str, Any]:
         """Return what is needed to create it again for another PV, and its present UID."""

@@ -8,10 +8,13 @@ from typing import Any, Final
 from pulumi.runtime.rpc import UNKNOWN
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.clients.kubernetes.kinds import PostgresCluster
+from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim
 from oxide_components.clients.kubernetes.workloads import StatefulSet
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.engine.properties import is_known
+from oxide_components.errors import listed
 
 from .comparison import Comparison, gate_comparison
 from .inventory import grouped
@@ -31,15 +34,20 @@ _PAGE: Final = "docs/storage.md#getting-the-volume-back"
 
 _CERTAIN: Final = (
     "{resource} gets an empty volume, although the data of the earlier PVC {claim} is still on "
-    "{volumes}. To give it back, run {commands}. That also works once the new PVC exists ({page})"
+    "{volumes}. To give it back{when}, run {commands}. That also works once the new PVC exists ({page})"
 )
 _POSSIBLE: Final = (
     "If {resource} creates PVC {claim} again, that gets an empty volume, although its data is still "
     "on {volumes}. To give it back, run {commands}. That also works once the new PVC exists ({page})"
 )
+_SEVERAL: Final = (
+    "If {resource} creates one of the PVCs {claims} again, that gets an empty volume, although "
+    "its data is still on an old one. `oxide volumes{flags}` lists their IDs. To give one back, run "
+    "`oxide reconnect ID{flags}` ({page})"
+)
 _GENERATED: Final = (
     "{resource} gets a new generated name and an empty volume, although the data of PVC {claim} is "
-    "still on {volumes}. To give it back, set `metadata.name` to `{name}` in your program, and run "
+    "still on {volumes}. To give it back{when}, set `metadata.name` to `{name}` in your program, and run "
     "{commands} ({page})"
 )
 _INITIALIZED: Final = (
@@ -58,12 +66,15 @@ class NewObject:
         name: str,
         inputs: Mapping[str, Any],
         old_inputs: Mapping[str, Any] | None = None,
+        *,
+        is_replacement: bool = False,
     ) -> None:
         self.name = name
         """The name in Pulumi."""
         self._type = type_token
         self._inputs = inputs
         self._old_inputs = old_inputs
+        self._is_replacement = is_replacement
 
     @property
     def is_generated(self) -> bool:
@@ -91,7 +102,7 @@ class NewObject:
             return self._helm_pattern
         if self._type == _STATEFUL_SET:
             return self.claim_pattern if self._new_ordinals else None
-        if self._old_inputs is not None:
+        if self._old_inputs is not None or self._brings_data:
             return None
         if self._type == _POSTGRES:
             return re.compile(rf"{self._namespace_pattern}/({self._name_pattern})-\d+(?:-wal)?")
@@ -99,18 +110,38 @@ class NewObject:
 
     def warnings(self, old: OldVolumes, flags: str) -> Iterator[str]:
         """`flags` select the stack and the cluster in a command."""
-        for claim, volumes in old.items():
-            match = self.new_claims.fullmatch(claim) if self.new_claims else None
-            if match is None or not self._adds_replica_of(claim):
-                continue
+        resource = f"{self._type.rpartition(':')[2]} {self.name}"
+        missed = [*self._missed(old)]
+        if self._type in _HELM and len(missed) > 1:
+            claims = listed([match[0] for match, _ in missed], 3, " and ")
+            yield _SEVERAL.format(resource=resource, claims=claims, flags=flags, page=_PAGE)
+            return
+        for match, volumes in missed:
             yield self._template.format(
-                resource=f"{self._type.rpartition(':')[2]} {self.name}",
-                claim=claim,
+                resource=resource,
+                claim=match[0],
                 name=match[1],
+                when=" after the update" if any(map(_is_in_use, volumes)) else "",
                 volumes=" and ".join(map(_described, volumes)),
                 commands=" or ".join(f"`{entry.command}{flags}`" for entry in volumes),
                 page=_PAGE,
             )
+
+    def _missed(self, old: OldVolumes) -> Iterator[tuple[re.Match[str], list[ClusterVolume]]]:
+        # A StatefulSet that is replaced under the same name finds its PVCs again.
+        ends_claims = self._is_replacement and (self._type == _CLAIM or self.is_generated)
+        for claim, volumes in old.items():
+            match = self.new_claims.fullmatch(claim) if self.new_claims else None
+            if match is None or not self._adds_replica_of(claim):
+                continue
+            if missed := [entry for entry in volumes if ends_claims or not _is_in_use(entry)]:
+                yield match, missed
+
+    @property
+    def _brings_data(self) -> bool:
+        if self._type == _POSTGRES:
+            return PostgresCluster(self._inputs).is_recovered
+        return self._type == _CLAIM and PersistentVolumeClaim(self._inputs).names_its_data
 
     @property
     def _template(self) -> str:
@@ -123,9 +154,12 @@ class NewObject:
     @property
     def _helm_pattern(self) -> re.Pattern[str]:
         """No hook sees the objects of a chart. Of a `Chart`, it does not even see the inputs."""
-        if self._inputs:
-            return re.compile(f"{re.escape(str(self._inputs.get('namespace') or 'default'))}/(.+)")
-        return re.compile(f".+/(?:.+-)?({re.escape(self.name)})(?:-.+)?")
+        namespace = re.escape(str(self._inputs.get("namespace") or "default"))
+        if self._inputs and self._old_inputs is None:
+            return re.compile(f"{namespace}/(.+)")
+        # Upgrades are frequent, so they name only the PVCs that look like the release's.
+        name = re.escape(str(self._inputs.get("name") or self.name))
+        return re.compile(f"{namespace if self._inputs else '.+'}/(?:.+-)?({name})(?:-.+)?")
 
     def _adds_replica_of(self, claim: str) -> bool:
         return self._type != _STATEFUL_SET or int(claim.rpartition("-")[2]) in self._new_ordinals
@@ -165,11 +199,14 @@ def old_volumes(comparison: Comparison) -> OldVolumes:
 
 
 def _is_waiting(entry: ClusterVolume) -> bool:
-    has_volume = entry.live_claim and entry.live_claim.volume_name
-    if has_volume or entry.has_other_use or not all(pv.is_retained for pv in entry.pvs):
+    """That includes a volume in use, which waits once its PVC is replaced."""
+    if entry.other_pv or entry.has_other_use or not all(pv.is_retained for pv in entry.pvs):
         return False
-    # Just after the deletion of its PVC, as in a replacement, a PV still says that it is bound.
     return entry.binding in (VolumeState.RELEASED, VolumeState.WITHOUT_PV, VolumeState.BOUND)
+
+
+def _is_in_use(entry: ClusterVolume) -> bool:
+    return bool(entry.live_claim and entry.live_claim.volume_name)
 
 
 def _described(entry: ClusterVolume) -> str:

@@ -18,14 +18,14 @@ from .volumes import ClusterVolume, VolumeState, cluster_volume, cluster_volumes
 PAGE: Final = "docs/storage.md#deleting-the-volume"
 
 _KEPT: Final = "kept"
+_UNRESTORED: Final = "unrestored"
 
 _UNUSED_STATES: Final = (VolumeState.RELEASED, VolumeState.WITHOUT_PV)
 
 _BOUND: Final = "is bound to {claim}. Delete that PVC first"
 _REASONS_TO_KEEP: Final[Mapping[str, str]] = {
     VolumeState.FOREIGN: (
-        "is not known to belong to this cluster. `hcloud volume describe {id}` shows its labels. "
-        "If no cluster or server needs it, run `hcloud volume delete {id}`"
+        "is not known to belong to this cluster. `hcloud volume describe {id}` shows its labels"
     ),
     VolumeState.UNKNOWN: "may be in use, because Kubernetes was not asked",
     VolumeState.BOUND: _BOUND,
@@ -36,6 +36,10 @@ _REASONS_TO_KEEP: Final[Mapping[str, str]] = {
     VolumeState.LOST: (
         "may be needed by {claim}. To give it back, run `{reconnect}`. Otherwise remove the PVC "
         "from your program, and run `pulumi up`"
+    ),
+    _UNRESTORED: (
+        "may have the only data of {claim}, which has had no volume since the restore. To give it "
+        "back, run `{reconnect}`. To give it up, run `hcloud volume remove-label {id} pvc-name`"
     ),
     VolumeState.ATTACHED: (
         "is attached to {server}. If it is not mounted there, run `hcloud volume detach {id}`"
@@ -79,6 +83,8 @@ def reason_to_keep(entry: ClusterVolume) -> str | None:
         return f"is reserved for PVC {claimant}, which names its PV. Delete that PVC first"
     if state == VolumeState.LOST and entry.volume.server:
         state = VolumeState.ATTACHED
+    elif state == VolumeState.LOST and entry.waits_since_restore:
+        state = _UNRESTORED
     server = entry.comparison.hetzner.server_of(entry.volume)
     return _REASONS_TO_KEEP[state].format(
         id=entry.id,
@@ -121,7 +127,7 @@ class VolumeDeletion:
             reason = reason_to_keep(self.entry)
             return reason and f"volume {self.id} {reason}"
         for pv in self.pvs:
-            if pv.phase != "Released" or not pv.claim_uid:
+            if pv.phase not in ("Released", "Failed") or not pv.claim_uid:
                 problem = f"does not exist, but its PV {pv.name} is not released"
                 return f"volume {self.id} {problem}. `oxide diagnose` shows what to do"
         return None

@@ -2,13 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from enum import StrEnum
 from functools import cached_property
 
 from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.volumes import PersistentVolume, PersistentVolumeClaim
+from oxide_components.cluster.bootstrap.restore_label import restore_time
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 
 from .comparison import Comparison
@@ -18,7 +18,6 @@ from .labels import (
     is_of_driver,
     labelled_claim,
     labelled_pv,
-    may_be_shortened,
 )
 
 
@@ -39,7 +38,7 @@ class VolumeState(StrEnum):
     DECLARED = "declared"
     """The program declares it or its PV, or mounts it in Talos."""
     LOST = "lost"
-    """See `ClusterVolume.is_lost`."""
+    """See `ClusterVolume.is_lost` and `waits_since_restore`."""
     ATTACHED = "attached"
     PROTECTED = "protected"
     RELEASED = "released"
@@ -61,14 +60,14 @@ class ClusterVolume:
     @cached_property
     def state(self) -> VolumeState:
         if not self.is_own:
-            return VolumeState.FOREIGN
+            return VolumeState.DECLARED if self.is_declared else VolumeState.FOREIGN
         if self.comparison.listing is None:
             return VolumeState.UNKNOWN
         if self.binding not in (VolumeState.RELEASED, VolumeState.WITHOUT_PV):
             return self.binding
         if self.is_declared:
             return VolumeState.DECLARED
-        if self.is_lost:
+        if self.is_lost or self.waits_since_restore:
             return VolumeState.LOST
         if self.volume.server:
             return VolumeState.ATTACHED
@@ -97,14 +96,14 @@ class ClusterVolume:
                 return is_after_restore
         return False
 
-    def claim_awaited_since(self, restored_at: datetime) -> str | None:
-        """Name the PVC that a volume from before a restore still waits for, reserved or not."""
-        if self.volume.created > restored_at or not self.is_for_claim or self.is_replaced:
-            return None
-        if self.pv:
-            return None if self.pv.claim_uid else self.pv.claim_name
-        # `oxide reconnect` learns a longer name only from the PVC, so that has to be created.
-        return None if may_be_shortened(self.volume) else labelled_claim(self.volume)
+    @property
+    def waits_since_restore(self) -> bool:
+        """Whether it is older than the last restore, and its PVC has had no volume since."""
+        restored_at = restore_time([self.comparison.last_restore or 0])
+        if restored_at is None or self.volume.created > restored_at or not self.is_for_claim:
+            return False
+        is_unbound = self.pv is None or (self.pv.claim_name and not self.pv.claim_uid)
+        return bool(is_unbound) and not self.is_replaced
 
     @property
     def is_needed(self) -> bool:
@@ -279,7 +278,8 @@ def _binding_of(pv: PersistentVolume) -> VolumeState:
     if not pv.claim_name:
         return VolumeState.AVAILABLE
     match pv.phase:
-        case "Released" if pv.claim_uid:
+        # Failed means that the driver could not delete the volume.
+        case "Released" | "Failed" if pv.claim_uid:
             return VolumeState.RELEASED
         # The phase lags behind a new reservation.
         case "Pending" | "Available" | "Released":

@@ -8,6 +8,7 @@ from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.cluster.bootstrap.restore_label import last_restore, restore_time
 
 from .comparison import gate_comparison
+from .labels import labelled_claim, may_be_shortened
 from .volumes import cluster_volumes
 
 
@@ -25,8 +26,15 @@ def waiting_volumes(props: ApiGateProps) -> list[WaitingVolume]:
     api = KubernetesApi(props.kubeconfig, QUICK_API_TIMEOUT)
     if restored_at is None or not first_ready(api, api.servers):
         return []
+    volumes = cluster_volumes(gate_comparison(props, api))
     return [
-        WaitingVolume(id=entry.volume.id, claim=claim, is_reserved=entry.pv is not None)
-        for entry in cluster_volumes(gate_comparison(props, api))
-        if (claim := entry.claim_awaited_since(restored_at))
+        WaitingVolume(
+            id=entry.volume.id,
+            claim=entry.pv.claim_name if entry.pv else labelled_claim(entry.volume),
+            is_reserved=entry.pv is not None,
+        )
+        for entry in volumes
+        if entry.waits_since_restore
+        # `oxide reconnect` learns a longer name only from the PVC, so that has to be created.
+        if entry.pv or not may_be_shortened(entry.volume)
     ]

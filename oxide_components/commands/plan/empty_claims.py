@@ -18,9 +18,15 @@ from oxide_components.errors import OxideError
 def empty_claims(preview: Preview, pulumi: PulumiCli) -> list[str]:
     """Ask no cluster if the update can create no PVC."""
     objects = [
-        NewObject(step.kind, name_of(urn), step.wanted, step.recorded or None)
+        NewObject(
+            step.kind,
+            name_of(urn),
+            step.wanted,
+            step.recorded if step.op == "update" else None,
+            is_replacement=step.is_replacement,
+        )
         for urn, step in preview.steps.items()
-        if step.op in ("create", "update") and not is_in_oxide(urn)
+        if (step.op in ("create", "update") or step.is_replacement) and not is_in_oxide(urn)
     ]
     if not (objects := [new for new in objects if new.new_claims]):
         return []

@@ -86,18 +86,20 @@ def _plan(
 
 
 def _expectations(comparison: Comparison, entries: Sequence[ClusterVolume]) -> Iterator[str]:
-    """Name the volumes whose PVC exists again or will, and has no other volume."""
+    """Name the volumes whose PVC exists again or will."""
     stateful_sets = {
         prefix: stateful_set.qualified_name
         for stateful_set in comparison.kubernetes.stateful_sets
         for prefix in stateful_set.claim_prefixes
     }
     for entry in entries:
-        if entry.claim is None or entry.other_pv:
+        if entry.claim is None:
             continue
         result = f"will get an empty volume instead of volume {entry.id}."
         prefix, _, ordinal = entry.claim.rpartition("-")
-        if entry.live_claim or entry.claim in comparison.state.claim_names:
+        if entry.other_pv:
+            yield f"Volume {entry.id} {entry.description}. Check that the PVC has its data."
+        elif entry.live_claim or entry.claim in comparison.state.claim_names:
             yield f"PVC {entry.claim} is still wanted, and {result}"
         elif ordinal.isdigit() and prefix in stateful_sets:
             yield f"If StatefulSet {stateful_sets[prefix]} needs PVC {entry.claim} again, it {result}"

@@ -26,8 +26,8 @@ from .sources import prices_of, ready_api, whole_cluster
 type _Data = Mapping[str, Any]
 
 _FOREIGN: Final = (
-    "A foreign volume lacks this cluster's labels, for example because the destroy of an earlier "
-    "cluster has kept it. Oxide does not delete it."
+    "A foreign volume lacks this cluster's labels, for example because a destroy has kept it, or "
+    "after a restore into a new stack. Oxide does not delete it."
 )
 
 
@@ -83,7 +83,7 @@ def _listed(comparison: Comparison) -> Iterator[ClusterVolume]:
     for volume in comparison.hetzner.volumes.values():
         entry = ClusterVolume(comparison, volume)
         is_namesake = volume.labels.get(LABEL_CLUSTER) == comparison.hetzner.cluster
-        if entry.is_own or entry.pvs or is_namesake:
+        if entry.is_own or entry.is_declared or entry.pvs or is_namesake:
             yield entry
 
 

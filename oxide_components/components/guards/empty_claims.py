@@ -26,12 +26,17 @@ class EmptyClaims:
     look_up: Callable[[], Awaitable[OldVolumes | None]]
 
     async def warn(self, args: pulumi.ResourceHookArgs) -> None:
-        new = NewObject(args.type, args.name, args.new_inputs or {}, args.old_inputs or None)
-        if new.new_claims is None:
+        inputs = args.new_inputs or {}
+        if NewObject(args.type, args.name, inputs, args.old_inputs or None).new_claims is None:
             return
+        state = await recorded_state()
+        is_replacement = args.urn in state and not args.old_inputs
+        new = NewObject(
+            args.type, args.name, inputs, args.old_inputs or None, is_replacement=is_replacement
+        )
         stack = engine_command().stack
         flags = f" --stack {shlex.quote(stack)}" if stack else ""
-        if len((await recorded_state()).cluster_names) > 1:
+        if len(state.cluster_names) > 1:
             flags += f" --cluster {self.cluster_name}"
         elif PLAN_DATA in os.environ:
             # `oxide plan` looks for itself, and also sees the objects of charts.

@@ -20,11 +20,28 @@ def inheritance_findings(comparison: Comparison) -> Iterator[Finding]:
             f"has the labels of cluster {owner.cluster} in network {owner.network_id}, so a "
             "destroy of that cluster can delete it"
         )
+        if comparison.last_restore is None and not comparison.assumptions.is_restored:
+            yield from _without_restore(comparison, inheritance, problem)
+            continue
         if inheritance.running:
             yield from _while_running(inheritance, problem)
             continue
         step = f"if this cluster has replaced that one, run {_RELABEL}, which relabels it ({PAGE})"
         yield from (Finding(f"volume {volume.id}", problem, step) for volume in inheritance.volumes)
+
+
+def _without_restore(
+    comparison: Comparison, inheritance: Inheritance, problem: str
+) -> Iterator[Finding]:
+    """Single PVs were copied here, which says nothing about the other cluster's other volumes."""
+    (own,) = comparison.owners
+    for volume in inheritance.restored:
+        commands = " && ".join(
+            f"hcloud volume add-label --overwrite {volume.id} {key}={value}"
+            for key, value in own.labels.items()
+        )
+        step = f"if it now belongs to this cluster, run `{commands}` ({PAGE})"
+        yield Finding(f"volume {volume.id}", problem, step, Severity.WARNING)
 
 
 def _while_running(inheritance: Inheritance, problem: str) -> Iterator[Finding]:

@@ -37,6 +37,8 @@ def unused_findings(
     if billing:
         cost = f"cost {size * billing.gigabyte_price:.2f} {billing.currency} a month"
     problem = f"{size} GB without a PVC {cost} (IDs: {listed([entry.id for entry in unused], 5)})"
+    if replaced := [entry.claim for entry in unused if entry.claim and entry.other_pv]:
+        problem += f", although PVC {listed(sorted(set(replaced)), 3)} exists with another volume"
     only_id = unused[0].id if len(unused) == 1 else "ID"
     deletion = f"To delete one with its data, run `oxide volumes delete {only_id}`"
     if comparison.is_restore_unsettled:

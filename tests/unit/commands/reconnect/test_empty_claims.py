@@ -2,7 +2,6 @@
 
 import json
 import re
-from types import SimpleNamespace
 
 import pulumi
 import pytest
@@ -11,6 +10,9 @@ from pulumi.output import Unknown
 from oxide_components import testing
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.cluster.state.preview import read
+from oxide_components.cluster.state.resource import RecordedResource
+from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.state import State
 from oxide_components.commands.plan.empty_claims import empty_claims
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.components.guards import empty_claims as guard
@@ -47,14 +49,21 @@ def update(demo, shop, monkeypatch):
     shop.server("demo-cp-1").attach_to_network(shop.network).wait_until_finished()
     monkeypatch.setattr(unsettled_restore, "is_offline", lambda: False)
 
-    def run(kind, inputs, old=None):
+    def run(kind, inputs, old=None, *, is_replaced=False, recorded=None):
+        async def state():
+            return State([RecordedResource({"urn": "replaced"})])
+
+        monkeypatch.setattr(guard, "recorded_state", recorded or state)
+
         def program():
             gate = pulumi.ComponentResource("test:index:Gate", "gate")
             gate.refreshed_restores = pulumi.Output.from_input(None)
             kubeconfig = pulumi.Output.from_input(demo.outputs["kubeconfig"])
             hooks = unsettled_restore.unless_unsettled(gate, "demo", kubeconfig, Account())
             (hook,) = hooks.before_update if old else hooks.before_create
-            args = pulumi.ResourceHookArgs("", "", "db", kind, inputs, old)
+            args = pulumi.ResourceHookArgs(
+                "replaced" if is_replaced else "new", "", "db", kind, inputs, old
+            )
             pulumi.export("result", pulumi.Output.from_input(hook.callback(args)))
 
         warnings = []
@@ -67,13 +76,15 @@ def update(demo, shop, monkeypatch):
 
 @pytest.fixture
 def plan(demo):
-    def run(kind, inputs, old=None):
+    def run(kind, inputs, old=None, *, is_replaced=False):
         # This writes the state.
         demo.attempt("volumes")
         state = {"type": kind, "custom": True, "inputs": inputs}
         step = {"op": "create", "urn": f"urn:pulumi:s::p::{kind}::db", "newState": state}
         if old:
             step |= {"op": "update", "oldState": {**state, "inputs": old}}
+        if is_replaced:
+            step |= {"op": "replace", "oldState": state}
         return empty_claims(read(json.dumps({"steps": [step]})), PulumiCli(None, None))
 
     return run
@@ -108,7 +119,7 @@ def test_the_printed_command_gives_the_volume_back(demo, shop, said, reconnect, 
         ("data-db-5", SET, _replicas(1, ordinals={"start": 5}), None, "gets an empty volume"),
         ("db-136515a2", PVC, _inputs(**GENERATED), None, "`metadata.name` to `db-136515a2`"),
         ("pages", RELEASE, {"namespace": "shop"}, None, "If Release db creates PVC shop/pages"),
-        ("pages", RELEASE, {"namespace": "shop"}, {"namespace": "shop"}, "If Release db"),
+        ("data-db-0", RELEASE, {"namespace": "shop"}, {"namespace": "shop"}, "If Release db"),
         ("db-1", POSTGRES, _inputs(), None, "from its backup"),
     ],
 )
@@ -132,6 +143,48 @@ def test_similar_objects_are_silent(shop, said):
     assert said(SET, _replicas(2)) == []
     assert said(SET, _replicas(3), _replicas(3)) == []
     assert said(RELEASE, {"namespace": "blog"}) == []
+    assert said(RELEASE, {"namespace": "shop", "name": "web"}, {"namespace": "shop"}) == []
+
+
+def test_objects_that_bring_their_data_are_silent(shop, said):
+    for claim in ("db", "db-1"):
+        _released(shop, claim, claim)
+
+    assert said(PVC, _inputs({"volumeName": "static"})) == []
+    assert said(PVC, _inputs({"dataSource": {"name": "copy"}})) == []
+    assert said(POSTGRES, _inputs({"bootstrap": {"recovery": {"source": "s3"}}})) == []
+
+
+def test_a_new_release_warns_once_of_all_volumes_in_its_namespace(shop, said):
+    for claim in ("pages", "uploads"):
+        _released(shop, claim, claim)
+
+    (line,) = said(RELEASE, {"namespace": "shop"})
+
+    assert "shop/pages, shop/uploads" in line
+
+
+@pytest.mark.parametrize(
+    ("claim", "kind", "inputs", "is_missed"),
+    [
+        ("db", PVC, _inputs(), True),
+        ("db-136515a2", PVC, _inputs(**GENERATED), True),
+        ("data-db-136515a2-0", SET, _inputs(_replicas(1)["spec"], **GENERATED), True),
+        ("data-db-0", SET, _replicas(1), False),
+    ],
+)
+def test_a_replacement_is_announced_while_the_volume_is_still_bound(
+    shop, said, claim, kind, inputs, is_missed
+):
+    volume = shop.volume(**{"pvc-name": claim})
+    shop.pv(volume, policy="Retain", claim=claim)
+    shop.claim(name=claim, volumeName=volume.name)
+
+    assert said(kind, inputs) == []
+    lines = said(kind, inputs, is_replaced=True)
+
+    assert len(lines) == is_missed
+    assert all("after the update" in line and f"reconnect {volume.id}" in line for line in lines)
 
 
 def test_volumes_that_do_not_wait_are_silent(shop, said):
@@ -174,12 +227,15 @@ def test_a_chart_is_guessed_by_its_name(shop, update):
 
 def test_the_command_selects_the_stack_and_the_cluster_of_the_run(shop, update, monkeypatch):
     async def two_clusters():
-        return SimpleNamespace(cluster_names=["demo", "staging"])
+        names = ("demo", "staging")
+        rosters = (
+            {"type": ResourceType.ROSTER, "inputs": {"cluster_name": name}} for name in names
+        )
+        return State(map(RecordedResource, rosters))
 
-    monkeypatch.setattr(guard, "recorded_state", two_clusters)
     monkeypatch.setattr(guard, "engine_command", lambda: EngineCommand(stack="prod"))
     volume = _released(shop)
 
-    (line,) = update(PVC, _inputs())
+    (line,) = update(PVC, _inputs(), recorded=two_clusters)
 
     assert f"oxide reconnect {volume.id} --stack prod --cluster demo`" in line

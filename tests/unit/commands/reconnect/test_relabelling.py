@@ -1,13 +1,14 @@
 """After a restore into a new stack, `oxide reconnect` takes over the old cluster's volumes."""
 
 import re
+from datetime import timedelta
 
 import pytest
 from hcloud.networks import NetworkSubnet
 from hcloud.volumes import BoundVolume
 
 from oxide_components.common.facts import naming
-from tests.support.fakes.kubernetes.shop import PVS
+from tests.support.fakes.kubernetes.shop import FIRST, PVS, SECOND
 
 
 class Killed(BaseException):
@@ -38,6 +39,11 @@ class OldCluster:
 @pytest.fixture
 def old(shop):
     return OldCluster(shop)
+
+
+def _restore(demo):
+    demo.record_restore(ago=timedelta(minutes=5))
+    demo.boot(FIRST, SECOND)
 
 
 def _labels(shop):
@@ -77,6 +83,7 @@ def test_nothing_is_relabelled_without_the_flag_and_consent(
 
 
 def test_diagnose_reports_the_old_labels_until_its_advice_is_followed(demo, reconnect, old):
+    _restore(demo)
     findings = demo.findings()
     assert findings.keys() == {f"volume {old.restored.id}", f"volume {old.newer.id}"}
     (text,) = set(findings.values())
@@ -87,6 +94,21 @@ def test_diagnose_reports_the_old_labels_until_its_advice_is_followed(demo, reco
     assert "labels" not in str(demo.findings())
 
 
+@pytest.mark.parametrize("is_running", [False, True])
+def test_without_a_restore_only_the_moved_volume_is_relabelled(demo, shop, old, is_running):
+    if is_running:
+        old.start()
+
+    ((subject, text),) = demo.findings().items()
+
+    assert subject == f"volume {old.restored.id}"
+    assert "shutdown" not in text
+    assert "--after-restore" not in text
+    labels = dict(re.findall(rf"add-label --overwrite {old.restored.id} (\w+)=(\w+)", text))
+    old.restored.update(labels={**old.restored.labels, **labels})
+    assert demo.findings() == {}
+
+
 @pytest.mark.parametrize("evidence", ["labels", "attachment"])
 def test_a_cluster_that_still_runs_keeps_its_volumes(demo, shop, reconnect, old, evidence):
     if evidence == "labels":
@@ -94,6 +116,7 @@ def test_a_cluster_that_still_runs_keeps_its_volumes(demo, shop, reconnect, old,
     else:
         old.server.update(labels={})
     old.start()
+    _restore(demo)
     assert demo.findings().keys() == {f"volume {old.restored.id}"}
 
     result = reconnect("--after-restore", "--yes")

@@ -3,6 +3,7 @@
 import re
 import signal
 import threading
+import time
 from datetime import timedelta
 
 import pytest
@@ -293,3 +294,57 @@ def test_each_further_volume_costs_a_fixed_number_of_requests(demo, released, vo
     (one, lists), (two, _), (twenty, last_lists) = map(requests, (1, 2, 20))
 
     assert (twenty - one, last_lists) == (19 * (two - one), lists)
+
+
+def _finish_restore(demo):
+    """The volumes, the restore and the boots each need a second of their own."""
+    time.sleep(1)
+    number = demo.record_restore()
+    time.sleep(1)
+    demo.boot(FIRST, SECOND)
+    demo.resource("ApiGate", "api")["outputs"]["refreshed_restores"] = number
+
+
+def test_a_volume_that_waits_since_a_restore_stays_after_the_refresh(
+    demo, shop, released, volumes, remaining
+):
+    waiting, unused = shop.volume("waiting"), released("unused")
+    _finish_restore(demo)
+
+    result = volumes("delete", waiting.id, "--yes")
+
+    assert result.code == 1
+    assert f"hcloud volume remove-label {waiting.id} pvc-name" in " ".join(result.errors.split())
+    assert volumes("delete", unused.id, "--yes").code == 0
+    assert remaining() == ({"waiting"}, set())
+
+
+def test_a_pvc_that_runs_on_another_volume_is_named(demo, shop, released, volumes):
+    old, new = released(), shop.volume("new")
+    shop.pv(new, policy="Retain")
+    shop.claim("new", volumeName=new.name)
+
+    assert "shop/db" in demo.findings()["unused volumes"]
+    assert f"uses volume {new.id}" in " ".join(
+        volumes("delete", old.id, typed="no\n").output.split()
+    )
+
+
+def test_a_declared_volume_without_labels_gets_no_advice_to_delete_it(demo, shop, volumes):
+    disk = demo.cloud.volumes.create(10, "disk", server=shop.server(FIRST)).volume
+    demo.record("hcloud:index/volume:Volume", disk.name)
+    demo.resources[-1]["id"] = str(disk.id)
+
+    result = volumes("delete", disk.id, "--yes")
+
+    assert (result.code, "hcloud volume delete" in result.errors) == (1, False)
+    assert "declared" in result.errors
+    assert "declared" in volumes().output
+
+
+def test_a_volume_that_the_driver_has_failed_to_delete_can_be_deleted(shop, volumes, remaining):
+    volume = shop.volume()
+    shop.pv(volume, "Failed", "Delete")
+
+    assert volumes("delete", volume.id, "--yes").code == 0
+    assert remaining() == (set(), set())
