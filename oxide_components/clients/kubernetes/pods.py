@@ -127,6 +127,12 @@ class Pod(KubeObject):
         """Whether the scheduler waits for one of its PVCs to be bound."""
         return "pod has unbound" in (self.scheduling_failure or "")
 
+    @property
+    def lacks_claim(self) -> bool:
+        """Whether the scheduler has not found one of its PVCs."""
+        failure = self.scheduling_failure or ""
+        return "persistentvolumeclaim " in failure and " not found" in failure
+
     def request(self, resource: str) -> Decimal:
         """Return the least that the scheduler reserves for the pod."""
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.pods import Pod
-from oxide_components.clients.kubernetes.scheduling import HOST, terms_text
+from oxide_components.clients.kubernetes.scheduling import HOST, listed_values, terms_text
 from oxide_components.common.formats.quantities import amount
 from oxide_components.errors import listed
 
@@ -19,10 +19,8 @@ _UNITS: Final = {Resource.MEMORY: "Mi", Resource.CPU: "m", Resource.VOLUMES: ""}
 _PODS_FIRST: Final = "If your program declares these pods, change them in an earlier update"
 """Pulumi changes and deletes a program's own objects after the nodes."""
 
-_TYPE_FIRST: Final = (
-    "Nodes are removed before the others change, so also set a larger server type in an earlier "
-    "update"
-)
+_TYPE_FIRST: Final = "If it makes the room, set a larger server type in an earlier update"
+"""Nodes are removed before the others change."""
 
 _CONTROL_PLANES_FIRST: Final = (
     "The control planes accept pods only after the workers have left. To use their room, add the "
@@ -62,10 +60,11 @@ def unavailable_reason(drain: Drain) -> str | None:
     fix = "Repair or replace one of these nodes"
     if cordoned := sorted(problems.keys() & _cordoned(drain)):
         fix = f"Run `kubectl uncordon {' '.join(cordoned)}`"
-    return (
+    return _sentences(
         f"No other node can run {_pods(drain, moves)} (now on {listed(_nodes_of(moves))}), because "
-        f"{listed([f'{name} {text}' for name, text in sorted(problems.items())])}. {fix} first. "
-        f"{_to_insist(drain, _nodes_of(moves))}"
+        f"{listed([f'{name} {text}' for name, text in sorted(problems.items())])}",
+        f"{fix} first",
+        _to_insist(drain, _nodes_of(moves)),
     )
 
 
@@ -146,12 +145,17 @@ def smaller_type_advice(restart: Restart) -> str:
 
 def rejection_fix(pod: Pod) -> str:
     """Return the fix for a pod that the scheduler has rejected."""
+    if pod.lacks_claim:
+        return "create that PVC, or correct its name in the pod"
     if pod.is_held_by_spread:
         return (
             "add a worker, lower the replicas, or relax the topology spread constraint. It counts "
             "tainted nodes, such as control planes, unless it has `nodeTaintsPolicy: Honor`"
         )
-    return "add a worker that accepts it, or change the requests, replicas or constraints of pods"
+    return (
+        "return any node that is down or cordoned to service, add a worker that accepts it, or "
+        "change the requests, replicas or constraints of pods"
+    )
 
 
 def erasure_reason(removal: Removal) -> str | None:
@@ -174,10 +178,22 @@ def release_steps(removal: Removal) -> str:
         move for move in removal.moves if move.verdict.targets and not move.pod.names_its_node
     ]
     taken_along = {*move.pod.claims for move in moving}
-    claims = [claim.split("/") for claim in removal.local_data.claims if claim not in taken_along]
+    claims = [
+        claim.split("/")
+        for claim in removal.local_data.claims
+        if claim not in taken_along and not _may_run_elsewhere(removal, claim)
+    ]
     if deletions := [f"`kubectl -n {namespace} delete pvc {name}`" for namespace, name in claims]:
         commands.append(listed(deletions, len(deletions)))
     return f"run {', then '.join(commands)}" if commands else _AWAIT_COLLECTION
+
+
+def _may_run_elsewhere(removal: Removal, claim: str) -> bool:
+    """A node that is down does not show whether it had the pod of a PV that other nodes match."""
+    name = removal.local_data.claims[claim]
+    node = removal.nodes[name]
+    is_named = name in listed_values(removal.destinations.volumes[claim].node_terms)
+    return not (is_named or (node and node.is_ready))
 
 
 def doubtful_claims_warning(claims: Sequence[str]) -> str:
@@ -258,6 +274,9 @@ def _make_room(drain: Drain, demand: str) -> str:
 
 
 def _to_insist(drain: Drain, nodes: Iterable[str]) -> str:
+    if isinstance(drain, Removal) and drain.local_data.host_paths:
+        # Only their pods show that the nodes have data.
+        return ""
     if not (commands := _emptying_commands(drain, nodes)):
         return f"If these pods can stay pending, {_AWAIT_COLLECTION}"
     return f"If these pods can stay pending, drain their nodes yourself: {', then '.join(commands)}"

@@ -203,6 +203,11 @@ class Forecast:
             awaits_control_planes=may_open and keeps_worker and _keeps_no_worker(self.change),
         )
 
+    def destinations(self) -> Destinations:
+        """Return where a pod can go that has no node."""
+        nodes = {node.name: node for node in self.api.list_nodes()}
+        return self._destinations(nodes, self._remaining(nodes, ()))
+
     def _disk(self, name: str, node: KubeNode | None) -> LocalDisk:
         place = Place.of(node) if node else Place(labels={HOST: name})
         pods = pods_on(self.api, name)

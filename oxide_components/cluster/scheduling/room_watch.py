@@ -206,7 +206,8 @@ def warn_of_stranded_replicas(api: KubernetesApi, removal: Removal, urn: str | N
                 log_warning(
                     urn,
                     f"Without {listed([*removal.nodes])}, no node accepts {described([pod])}. If "
-                    f"it has a PDB, that can block every drain. To fix it, {advice.rejection_fix(pod)}",
+                    "that lasts after the update, its PDB can block every drain. To fix it, "
+                    f"{advice.rejection_fix(pod)}",
                 )
 
 

@@ -194,9 +194,13 @@ class KubernetesInventory:
         return {node.name: node for node in self.api.list_nodes()}
 
     @cached_property
+    def all_classes(self) -> dict[str, StorageClass]:
+        return {entry.name: entry for entry in self.api.all(StorageClass)}
+
+    @cached_property
     def storage_classes(self) -> dict[str, StorageClass]:
         """The StorageClasses of Hetzner's driver."""
-        classes = self.api.all(StorageClass)
+        classes = self.all_classes.values()
         return {entry.name: entry for entry in classes if entry.provisioner == CSI_DRIVER}
 
     @cached_property

@@ -2,7 +2,6 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import pods_to_move
@@ -23,35 +22,44 @@ def drain_obstacles(
     api: KubernetesApi, steps: Sequence[NodeStep], rosters: Sequence[RosterProps] = ()
 ) -> Iterator[str]:
     """Yield a message for each problem with the drains of one cluster's steps."""
-    drains = [step for step in steps if step.effect.takes_out]
-    if roles := {step.role for step in drains if step.change == OMITTED}:
-        removal = _unpreviewed_removal(api, steps, rosters)
-        facts = DrainFacts.of(removal)
-        drains = [replace(step, drain=facts) if step.change == OMITTED else step for step in drains]
-        # A deleted cluster keeps no nodes.
-        if roles == {ROLE_WORKER}:
-            yield from _refusal(api, removal)
-    if drains:
-        yield from _blocked_drains(api, drains)
-    reboots = [step.drain for step in drains if step.effect == Effect.REBOOTED]
+    if not (drains := [step for step in steps if step.effect.takes_out]):
+        return
+    forecast = Forecast(api, _change_of(steps, rosters), looks_once=True)
+    # A deleted cluster keeps no nodes.
+    omitted = [step for step in drains if step.change == OMITTED]
+    if {step.role for step in omitted} == {ROLE_WORKER}:
+        yield from _refusal(api, forecast.removal([step.node for step in omitted]))
+    ready_nodes = {node.name for node in api.list_nodes() if node.is_ready}
+    facts = [
+        (step, step.drain or _unpreviewed(forecast, step))
+        for step in drains
+        if step.drain or step.node in ready_nodes
+    ]
+    # A node that is down is not drained, because its pods cannot terminate.
+    drained = [(step, drain) for step, drain in facts if step.node in ready_nodes]
+    yield from _blocked_drains(api, drained)
+    reboots = [drain for step, drain in facts if step.effect == Effect.REBOOTED]
     if down := listed([publishable(pod) for drain in reboots for pod in drain.interrupted]):
         yield f"Down while their node restarts, because no other node can run them: {down}"
     if lost := listed([*drain.lost for drain in reboots]):
         yield f"Lost when their node restarts, because they have no controller: {lost}"
 
 
-def _unpreviewed_removal(
-    api: KubernetesApi, steps: Sequence[NodeStep], rosters: Sequence[RosterProps]
-) -> Removal:
-    """Ask the forecast about a pool that the program omits. Pulumi previews no deletion."""
+def _change_of(steps: Sequence[NodeStep], rosters: Sequence[RosterProps]) -> Change:
     created = {step.node for step in steps if step.effect == Effect.CREATED}
     coming = [
         *roster.new_places(node for node in roster.planned if node.name in created)
         for roster in rosters
     ]
     leaving = {step.node for step in steps if step.effect == Effect.DELETED}
-    omitted = [step.node for step in steps if step.change == OMITTED]
-    return Forecast(api, Change(coming=coming, leaving=leaving)).removal(omitted)
+    return Change(coming=coming, leaving=leaving)
+
+
+def _unpreviewed(forecast: Forecast, step: NodeStep) -> DrainFacts:
+    """Pulumi previews no omitted pool, and no drain while the new kubeconfig is unknown."""
+    if step.effect == Effect.DELETED:
+        return DrainFacts.of(forecast.removal([step.node]))
+    return DrainFacts.of(forecast.restart(step.node))
 
 
 def _refusal(api: KubernetesApi, removal: Removal) -> Iterator[str]:
@@ -63,20 +71,18 @@ def _refusal(api: KubernetesApi, removal: Removal) -> Iterator[str]:
         yield f"The update stops at its end, unless its other changes make room: {publishable(reason)}"
 
 
-def _blocked_drains(api: KubernetesApi, steps: Sequence[NodeStep]) -> Iterator[str]:
+def _blocked_drains(
+    api: KubernetesApi, steps: Sequence[tuple[NodeStep, DrainFacts]]
+) -> Iterator[str]:
     """Try the evictions of each drain as a dry run, and yield a message for each rejection."""
     if not (namespaces := _namespaces_that_can_block(api)):
         return
-    # A node that is down is not drained, because its pods cannot terminate.
-    ready_nodes = {node.name for node in api.list_nodes() if node.is_ready}
     nodes_by_reason = defaultdict[str, dict[str, None]](dict)
-    for step in steps:
-        if step.node not in ready_nodes:
-            continue
+    for step, drain in steps:
         is_tainted = step.effect == Effect.DRAINED
         unless = " (unless they tolerate the new taint)" if is_tainted else ""
         # A new NoExecute taint also evicts the pods that fit on no other node.
-        staying = () if is_tainted else step.drain.staying
+        staying = () if is_tainted else drain.staying
         for pod in pods_to_move(api, step.node, comes_back=step.effect == Effect.REBOOTED):
             if pod.namespace not in namespaces or pod.qualified_name in staying:
                 continue

@@ -32,8 +32,6 @@ assume that evicted pods stop immediately.
 _KUBERNETES_MINUTES: Final = 1.0
 """Estimated minutes for upgrading Kubernetes on one node."""
 
-_UNCHECKED: Final = DrainFacts()
-
 
 @dataclass(frozen=True)
 class NodeStep:
@@ -53,7 +51,7 @@ class NodeStep:
     """The etcd members during the change. None if etcd is unaffected."""
     ends: float = 0
     """The estimated time at which this change ends, in minutes since the start of the update."""
-    drain: DrainFacts = _UNCHECKED
+    drain: DrainFacts | None = None
     """The preview's forecast."""
 
     @property
@@ -210,8 +208,8 @@ def _leaving(preview: Preview, urn: str, group: str) -> Iterator[NodeStep]:
         yield NodeStep(cluster, name, role, _GONE, Effect.DELETED, drain=_drain_of(facts))
 
 
-def _drain_of(facts: Mapping[str, Any]) -> DrainFacts:
-    return DrainFacts(**facts.get("drain", {}))
+def _drain_of(facts: Mapping[str, Any]) -> DrainFacts | None:
+    return DrainFacts(**facts["drain"]) if "drain" in facts else None
 
 
 def _last_deletions(

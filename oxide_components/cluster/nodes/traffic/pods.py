@@ -88,7 +88,7 @@ class ServicePods:
         return {service: count for service, count in counts.items() if count > 1}
 
     def _keeps_failing(self, pod: Pod) -> bool:
-        """The redrain of a pod that is leaving may work."""
+        """The replacement of a pod that is leaving may work."""
         is_leaving = pod.is_terminating or any(pod.uid == other.uid for other in self.evicted)
         if is_leaving or not is_failing(pod):
             return False

@@ -18,10 +18,14 @@ _FIX: Final = (
 def pending_findings(comparison: Comparison) -> Iterator[Finding]:
     kubernetes = comparison.kubernetes
     for name, claim in kubernetes.claims.items():
-        if claim.volume_name or claim.storage_class not in kubernetes.storage_classes:
+        if claim.volume_name or not (error := kubernetes.last_warning(claim, "ProvisioningFailed")):
             continue
-        if error := kubernetes.last_warning(claim, "ProvisioningFailed"):
-            yield Finding(f"PVC {name}", f"gets no volume: {error}", _FIX.format(objects="volumes"))
+        problem = f"gets no volume: {error}"
+        if claim.storage_class in kubernetes.storage_classes:
+            yield Finding(f"PVC {name}", problem, _FIX.format(objects="volumes"))
+        elif claim.storage_class not in kubernetes.all_classes:
+            step = "create that StorageClass, or recreate the PVC with one of `kubectl get sc`"
+            yield Finding(f"PVC {name}", problem, step)
     for service in controlled_services(comparison):
         if service.has_address:
             continue

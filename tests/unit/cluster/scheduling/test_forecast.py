@@ -1,5 +1,6 @@
 """Which pods would be unschedulable, according to the constraints that the scheduler reads."""
 
+import re
 from typing import Any
 
 import pytest
@@ -469,3 +470,25 @@ def test_pods_that_share_a_verdict_are_named_with_their_own_pvcs() -> None:
 
     assert "pod shop/db-a (PVC a needs" in reason
     assert "pod shop/db-b (PVC b needs" in reason
+
+
+@pytest.mark.parametrize("affinity", ["pool", "none"])
+def test_a_pvc_that_may_run_elsewhere_is_not_deleted_for_a_dead_node(affinity) -> None:
+    volume = volume_object("data")
+    volume["spec"]["hostPath"] = {"path": "/var/lib/shop"}
+    terms = volume["spec"].pop("nodeAffinity")
+    pod = pod_object("web-1", "data")
+    pod["metadata"]["deletionTimestamp"] = "2027-01-01T00:00:00Z"
+    if affinity == "pool":
+        terms["required"]["nodeSelectorTerms"] = selector_terms("db", key="pool")
+        volume["spec"]["nodeAffinity"] = terms
+    pods = [pod] if affinity == "none" else []
+    api = Api(pods, [node_object("demo-db-2", "nbg1", pool="db")], [volume])
+    api.answers["/api/v1/nodes"][0]["status"]["conditions"][0]["status"] = "Unknown"
+
+    reason = str(removal_refusal(api, _after_removal(api)))
+
+    assert re.findall("`(.*?)`", reason) == [f"kubectl delete node {OLD}"]
+    del api.answers["/api/v1/nodes"][0]
+    pods.clear()
+    assert removal_refusal(api, _after_removal(api)) is None

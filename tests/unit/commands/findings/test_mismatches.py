@@ -359,7 +359,16 @@ def test_a_quota_that_keeps_a_pvc_or_service_pending_is_a_problem(demo, shop):
     assert re.match("problem: .*balancer limit exceeded", findings["Service shop/front"])
 
 
+def test_a_pvc_with_a_misspelled_class_is_a_problem(demo, shop):
+    shop.claim("db", storageClassName="encripted")
+    shop.warning("db", "ProvisioningFailed", 'storageclass.storage.k8s.io "encripted" not found')
+
+    assert re.match("problem: .*encripted", demo.findings()["PVC shop/db"])
+
+
 def test_failures_that_are_over_or_of_another_driver_are_silent(demo, shop):
+    longhorn = {"metadata": {"name": "longhorn"}, "provisioner": "driver.longhorn.io"}
+    demo.kubernetes.add("/apis/storage.k8s.io/v1/storageclasses", longhorn)
     shop.bound_volume("bound")
     shop.claim("foreign", "cache", storageClassName="longhorn")
     shop.claim("waiting", "unused")

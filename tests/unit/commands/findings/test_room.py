@@ -2,6 +2,8 @@
 
 import pytest
 
+from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER
+
 FULL = "0/5 nodes are available: 2 Insufficient memory"
 
 
@@ -34,9 +36,24 @@ def test_a_pod_that_may_wait_for_room_is_a_warning(demo, excuse):
     if excuse == "a replica":
         _add_pod(demo, "shop-2")
     if excuse == "an autoscaler":
-        demo.record("AutoscaledPool", "burst", pool="burst", option="0:2:cx33:nbg1:demo-burst")
+        _add_autoscaler(demo, most=2)
 
     assert demo.findings()["pod default/shop-1"].startswith("warning: ")
+
+
+def _add_autoscaler(demo, most):
+    container = {"command": [f"--nodes=0:{most}:cx33:nbg1:demo-burst"]}
+    metadata = {"name": CLUSTER_AUTOSCALER, "namespace": "kube-system"}
+    deployment = {"metadata": metadata, "spec": {"template": {"spec": {"containers": [container]}}}}
+    demo.kubernetes.add("/apis/apps/v1/namespaces/kube-system/deployments", deployment)
+    demo.record("AutoscaledPool", "burst", pool="burst", option=f"0:{most}:cx33:nbg1:demo-burst")
+
+
+def test_an_autoscaler_that_cannot_add_a_node_is_no_excuse(demo):
+    _add_pod(demo, "shop-1", FULL)
+    _add_autoscaler(demo, most=0)
+
+    assert demo.findings()["pod default/shop-1"].startswith("problem: ")
 
 
 @pytest.mark.parametrize(
@@ -56,6 +73,7 @@ def test_every_reason_of_the_scheduler_is_reported(demo, reason):
     assert finding.startswith("problem: ")
     assert reason in finding
     assert ("nodeTaintsPolicy" in finding) == ("spread" in reason)
+    assert ("add a worker" in finding) != ("not found" in reason)
 
 
 def test_replicas_with_different_reasons_are_reported_separately(demo):

@@ -148,3 +148,14 @@ def test_the_plan_gets_the_forecast_of_replaced_workers(monkeypatch, resource):
 
     deleted = [step for step in plan.nodes if step.effect == Effect.DELETED]
     assert [step.drain.staying for step in deleted] == [["shop/web"]] * 2
+
+
+@pytest.mark.parametrize(("has_controller", "expected"), [(True, "Down"), (False, "Lost")])
+def test_a_drain_that_the_preview_could_not_check_gets_the_same_forecast(has_controller, expected):
+    api = Api(node("worker-1"), has_controller=has_controller)
+    step = NodeStep("demo", "worker-1", "worker", "a change", Effect.REBOOTED)
+
+    (obstacle,) = drain_obstacles(api, [step])
+
+    assert obstacle.startswith(expected)
+    assert [obstacle] == obstacles(api, Effect.REBOOTED)
