@@ -26,6 +26,7 @@ SYMPTOMS = [
 ]
 
 PRINTED_BY_OTHERS = {
+    "the scheduler": ["didn't match pod topology spread constraints"],
     "the shell": ["cannot execute: required file not found", "bad interpreter"],
     "Pulumi": [
         "no stack selected",

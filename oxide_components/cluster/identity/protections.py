@@ -33,6 +33,9 @@ from oxide_components.settings.policy import never_failing
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES
 lazy from oxide_components.settings.schema.settings import Settings
 
+type _SettingsTest = Callable[[Settings], object]
+"""An alias, because a dataclass would load the lazy import."""
+
 type Comparison = Callable[[Any, Any], str | None]
 """Takes an input's old and new value. Returns the value to show if the protection is lost."""
 
@@ -47,7 +50,7 @@ class Protection:
     fix: str = "set it to true"
     shows_input: bool = False
     """Whether `compare` returns a part of the input, which may be a secret."""
-    is_on: Callable[[Settings], object] = lambda _: False
+    is_on: _SettingsTest = lambda _: False
     """For `reminders`. Set it if an update records the source before it changes the cluster."""
 
 

@@ -320,7 +320,7 @@ def test_a_drain_waits_for_terminating_pods_on_a_ready_node() -> None:
 
 def test_exempt_pods_are_not_evicted() -> None:
     cluster = Cluster(_pod("one"), _pod("two"))
-    drain(cluster.client(), NODE, 60, None, stays=lambda pod: pod["metadata"]["name"] == "two")
+    drain(cluster.client(), NODE, 60, None, stays=lambda pod: pod.name == "two")
 
     assert [name.rpartition("/")[2] for name in cluster.evicted] == ["one"]
 

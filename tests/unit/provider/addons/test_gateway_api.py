@@ -61,7 +61,7 @@ def test_crds_are_read_from_a_local_manifest_without_a_checksum(tmp_path: Path) 
     file = tmp_path / "crds.yaml"
     file.write_text(f"{DEFINITION}---\nkind: ConfigMap\nmetadata: {{name: other}}\n")
     (crd,) = definitions("v1.4.1", str(file), None)
-    assert crd["metadata"]["name"] == "gateways.example.com"
+    assert crd.name == "gateways.example.com"
 
 
 @pytest.mark.parametrize(

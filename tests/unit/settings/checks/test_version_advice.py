@@ -73,7 +73,7 @@ def _cached_checks(monkeypatch):
 
 def _status(stack, day):
     """`oxide status` and `oxide diagnose` print the same findings."""
-    cluster = SimpleNamespace(identity=vars(stack))
+    cluster = SimpleNamespace(identity=stack)
     return [finding.next_step for finding in support_findings(cluster, day)]
 
 
