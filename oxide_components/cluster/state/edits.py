@@ -115,7 +115,7 @@ def recordable(resource: RecordedResource) -> RecordedResource:
         inputs["labels"] = {
             key: value for key, value in labels.items() if value not in (None, UNKNOWN)
         }
-    return RecordedResource({**resource.stored, "inputs": inputs})
+    return resource.with_inputs(inputs)
 
 
 def _with_id(resource: Mapping[str, Any], id_: str) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from oxide_components.clients.hetzner.api import FIREWALL
+from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.clients.pulumi_errors import with_size_advice
 from oxide_components.common.facts.firewall_rules import FOR_CURRENT
 from oxide_components.common.facts.naming import PLAN_DATA
@@ -53,8 +54,7 @@ class Step:
     def object_name(self) -> str:
         """The name at Hetzner or in Kubernetes. Empty if it is missing or unknown."""
         values = self.wanted or self.recorded
-        metadata = values.get("metadata")
-        name = metadata.get("name") if isinstance(metadata, Mapping) else values.get("name")
+        name: object = KubeObject(values).name or values.get("name")
         return name if isinstance(name, str) and is_known(name) else ""
 
     def old[R: RecordedResource](self, kind: type[R]) -> R:

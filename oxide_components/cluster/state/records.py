@@ -131,8 +131,7 @@ class NodeRecord(RecordedResource):
 
     def with_inputs_of(self, config: NodeConfigRecord | None) -> NodeRecord:
         """A run records a node's `NodeConfig` first, and may never reach its `Node`."""
-        inputs = {**self.inputs, **(config.inputs if config else {})}
-        return NodeRecord({"inputs": inputs, "outputs": self.outputs})
+        return self.with_inputs({**self.inputs, **(config.inputs if config else {})})
 
 
 class KubernetesVersionRecord(RecordedResource):

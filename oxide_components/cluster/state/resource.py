@@ -138,6 +138,9 @@ class RecordedResource:
         """A Kubernetes object as the provider last saw it, for a class of `clients/kubernetes`."""
         return dict(self.outputs)
 
+    def with_inputs(self, inputs: Mapping[str, Any]) -> Self:
+        return self.__class__({**self.stored, "inputs": inputs})
+
     def read_as[R: RecordedResource](self, kind: builtins.type[R]) -> R:
         return kind(self.stored)
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.common.facts.naming import CERTIFICATE_APPROVER
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import Problem
@@ -95,4 +96,4 @@ def _of_kind(config: Sequence[Document], kind: str) -> Iterator[Document]:
 
 
 def _objects(manifest: str) -> list[tuple[object, object]]:
-    return [(entry.get("kind"), value_at(entry, "metadata.name")) for entry in documents(manifest)]
+    return [(entry.kind, entry.name) for entry in map(KubeObject, documents(manifest))]
