@@ -6,7 +6,6 @@ each other.
 """
 
 import os
-import re
 import signal
 from collections.abc import Callable
 
@@ -264,14 +263,13 @@ def test_control_planes_and_a_dead_pool_are_removed_without_an_api_outage(stack:
     dead.power_off().wait_until_finished()
     stack.unset("workerPools")
     stack.set("controlPlanes", "1")
-    start = len(stack.log)
     with monitor_availability(stack, BUDGET) as availability:
         # The dead worker has been removed, and the first of two control planes is being wiped.
         assert interrupt(stack, lambda pid: os.kill(pid, signal.SIGTERM), 3) != 0
         assert stack.own_helpers_left(within=10) == []
         stack.up()
 
-    assert not re.search("waiting for .*down-spare-1", stack.log[start:])
+    assert "waiting for down-spare-1 to power off" not in stack.log
     assert "down-spare-1 does not answer" in stack.log
     assert availability.shortages == []
     assert stack.consistent_nodes() == ["down-cp-1", "down-worker-1"]
