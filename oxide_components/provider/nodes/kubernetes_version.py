@@ -1,27 +1,20 @@
 """Upgrade Kubernetes with `talosctl upgrade-k8s`, after all nodes have been updated."""
 
-from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.clients.kubernetes.kubeconfig import server_url
-from oxide_components.clients.kubernetes.nodes import KubeNode
 from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
-from oxide_components.cluster.backups import etcd_snapshot
 from oxide_components.cluster.nodes.kubernetes_upgrade import (
+    ManifestsError,
     check_step,
-    control_plane_tags,
+    label_if_possible,
     not_at_version,
+    reached_version,
     unregistered_nodes,
+    upgrade,
 )
-from oxide_components.cluster.nodes.loop import await_others
 from oxide_components.cluster.nodes.preview.announcement import Effect, announce
-from oxide_components.cluster.nodes.running_kubernetes import (
-    has_attempt,
-    label_attempt,
-    label_upgrade,
-)
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.common.facts.naming import (
@@ -30,17 +23,12 @@ from oxide_components.common.facts.naming import (
     LABEL_ROLE,
     ROLE_CONTROL_PLANE,
 )
-from oxide_components.common.facts.talosctl_versions import talosctl_problem
-from oxide_components.common.facts.versions import Version, newest, oldest, version_of
-from oxide_components.common.process.progress import log_progress, log_warning, stop_if_interrupted
+from oxide_components.common.facts.versions import version_of
+from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.settings.checks.upgrade_steps import kubernetes_step_problem
-
-UPGRADE_TIMEOUT_PER_NODE = 600
-"""Seconds. talosctl allows five minutes per control plane component and three per kubelet."""
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
@@ -86,11 +74,11 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         is_due = olds.version != news.version or bool(olds.has_failed)
         try:
             api = KubernetesApi(news.kubeconfig)
-            behind = _upgrade(api, news, is_due=is_due)
+            behind = upgrade(api, news, is_due=is_due)
             if is_due or olds.pending:
                 behind = [*behind, *unregistered_nodes(api, news)]
         except OxideError as error:
-            if isinstance(error, _ManifestsError):
+            if isinstance(error, ManifestsError):
                 unfinished = replace(unfinished, has_failed=True)
             reason = (
                 f"{error}. Components that are already upgraded keep their new version. Fix the "
@@ -104,7 +92,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
             return replace(unfinished, left_out=left_out)
         if olds.pending:
             # The upgrade may have been finished outside Oxide.
-            _label(news)
+            label_if_possible(news)
         return replace(news, pending=False, left_out=left_out)
 
     def read(self, props: KubernetesVersionProps) -> KubernetesVersionProps:
@@ -113,7 +101,7 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
         with suppress(Exception):
             api = KubernetesApi(props.kubeconfig, timeout=5)
             nodes = api.list_nodes()
-            running = _reached_version(api, props, nodes)
+            running = reached_version(api, props, nodes)
             if running and running.series > version_of(props.version).series:
                 # There is no way back, so let previews compare with the running version. Whoever
                 # upgraded the components may not have updated the manifests.
@@ -126,10 +114,6 @@ class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):
 
 class KubernetesVersion(Resource[KubernetesVersionProps], life_cycle=KubernetesVersionLifeCycle):
     """A resource that upgrades a cluster's Kubernetes version, and records the version reached."""
-
-
-class _ManifestsError(OxideError):
-    """talosctl failed with all components upgraded, so presumably at the manifests."""
 
 
 def _with_killed_upgrade(olds: KubernetesVersionProps) -> KubernetesVersionProps:
@@ -149,110 +133,3 @@ def _with_killed_upgrade(olds: KubernetesVersionProps) -> KubernetesVersionProps
     if any(labels.get(LABEL_KUBERNETES, olds.version) != olds.version for labels in all_labels):
         return replace(olds, pending=True)
     return olds
-
-
-def _upgrade(api: KubernetesApi, props: KubernetesVersionProps, *, is_due: bool) -> list[str]:
-    """
-    Upgrade Kubernetes, and return the paused or skipped nodes and pods that are still behind.
-
-    With `is_due`, talosctl runs even if all components already have the desired version.
-    """
-    version = props.version
-    skipped = set(props.skip_nodes)
-    nodes = api.list_nodes()
-    behind = not_at_version(api, props, nodes)
-    if props.held or (set(behind) <= skipped and not is_due):
-        return behind
-    # talosctl checks only the oldest component, and its error suggests no fix.
-    running = _reached_version(api, props, nodes)
-    if running and (problem := kubernetes_step_problem(str(running), version)):
-        raise OxideError(f"kubernetesVersion: {problem}")
-    if dead := [node.name for node in nodes if not node.is_ready and node.name in skipped]:
-        raise OxideError(
-            f"{', '.join(dead)} is not Ready. talosctl cannot upgrade Kubernetes while a node is "
-            "unreachable, even a node in rollout.skipNodes. Remove the node by scaling down, or "
-            f"run `kubectl delete node {' '.join(dead)}`. That command deletes only the Node "
-            "object, and the node registers again when it is back"
-        )
-    with props.locked() as talosctl:
-        if problem := talosctl_problem(talosctl.client_version(), props.talos_version):
-            raise OxideError(problem)
-        # talosctl upgrades every node that has a Node object, even if it is in `rollout.skipNodes`.
-        # Only skipped nodes without a Node object can be left out.
-        absent = skipped - {node.name for node in nodes}
-        present = [endpoint for endpoint in props.control_planes if endpoint.name not in absent]
-        if not present:
-            raise OxideError(
-                "rollout.skipNodes lists all control planes; remove a healthy one from the list"
-            )
-        cluster = replace(props, skip_nodes=sorted(absent))
-        await_others(talosctl, api, cluster, ROLE_CONTROL_PLANE, name="", pool="")
-        # Kubernetes cannot be downgraded to an older minor version, so take a snapshot first.
-        etcd_snapshot.take_once(talosctl, replace(props, control_planes=present))
-        stop_if_interrupted("the Kubernetes upgrade")
-        label_attempt(props, version)
-        is_behind = False
-        try:
-            talosctl.run(
-                "upgrade-k8s",
-                f"--to={version}",
-                # By default, talosctl deletes the objects of removed manifests, even namespaces.
-                "--manifests-no-prune",
-                # The kubeconfig from Talos has an endpoint that only nodes can reach.
-                f"--endpoint={server_url(present[0].public_address)}",
-                node=present[0].private_address,
-                endpoint=present[0].public_address,
-                timeout=float(UPGRADE_TIMEOUT_PER_NODE * len(nodes)),
-                progress=_progress_without_manifests(props.urn),
-            )
-        except OxideError as error:
-            # `_ManifestsError` forces the next run to call talosctl, so do not raise it if some
-            # components still have the old version. Otherwise talosctl would run needlessly after a
-            # user reverts an upgrade that changed nothing.
-            with suppress(OxideError):
-                is_behind = not set(not_at_version(api, props, api.list_nodes())) <= skipped
-            raise (OxideError if is_behind else _ManifestsError)(str(error)) from None
-    behind = not_at_version(api, props, api.list_nodes())
-    if missed := [name for name in behind if name not in skipped]:
-        raise OxideError(
-            f"still not at Kubernetes {version} after the upgrade: {', '.join(missed)}"
-        )
-    _label(props)
-    return behind
-
-
-def _label(props: KubernetesVersionProps) -> None:
-    # Ignore errors: the upgrade is done, and the next run finds the outdated labels.
-    with suppress(OxideError):
-        label_upgrade(props, props.version)
-
-
-def _progress_without_manifests(urn: str | None) -> Callable[[str], None]:
-    """Log talosctl's output as progress, up to the manifests, which contain secrets."""
-    is_hidden = False
-
-    def show(line: str) -> None:
-        nonlocal is_hidden
-        if not is_hidden:
-            log_progress(urn, line)
-        is_hidden = is_hidden or line.startswith("updating manifests")
-
-    return show
-
-
-def _reached_version(
-    api: KubernetesApi, props: KubernetesVersionProps, nodes: Sequence[KubeNode]
-) -> Version | None:
-    """
-    Return the version of the control plane from which the next change starts.
-
-    Oxide's own unfinished upgrade can be reverted while a component has the old version. After an
-    upgrade with talosctl, an old component proves nothing: its node may have joined afterwards.
-    """
-    tags = [*pod_tags for pod_tags in control_plane_tags(api, nodes).values()]
-    lowest = oldest(tags)
-    highest = newest(tags)
-    is_ahead = highest and highest.series > version_of(props.version).series
-    if is_ahead and highest != lowest and not has_attempt(props):
-        return highest
-    return lowest

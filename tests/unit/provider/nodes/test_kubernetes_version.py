@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from oxide_components.cluster import access as cluster_access
+from oxide_components.cluster.nodes import kubernetes_upgrade
 from oxide_components.errors import OxideError
 from oxide_components.provider.nodes import kubernetes_version
 from oxide_components.provider.nodes.kubernetes_version import KubernetesVersionLifeCycle
@@ -58,7 +59,7 @@ def test_an_upgrade_can_be_reverted_until_the_last_component_is_upgraded(
     monkeypatch.setattr(fake, "items", lambda path: pods if "/pods" in path else nodes)
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
     monkeypatch.setattr(cluster_access, "Talosctl", talosctl)
-    monkeypatch.setattr(kubernetes_version, "has_attempt", lambda _: True)
+    monkeypatch.setattr(kubernetes_upgrade, "has_attempt", lambda _: True)
     props = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
 
     with pytest.raises(OxideError, match=outcome):
@@ -251,7 +252,7 @@ def test_a_partial_upgrade_stays_pending_and_can_be_reverted(
     cluster: RunningCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: cluster.fake)
-    monkeypatch.setattr(kubernetes_version, "_upgrade", lambda *_, **__: ["demo-worker-2"])
+    monkeypatch.setattr(kubernetes_version, "upgrade", lambda *_, **__: ["demo-worker-2"])
     before = cluster.props("demo-cp-1", version="1.35.4", cilium_version="1.19.6")
     provider = DictLifeCycle(KubernetesVersionLifeCycle())
 
@@ -267,7 +268,7 @@ def test_an_outdated_node_causes_a_diff_once_it_is_no_longer_skipped(
     name = "demo-worker-2"
     fake: Any = cluster.fake
     monkeypatch.setattr(kubernetes_version, "KubernetesApi", lambda *_, **__: fake)
-    monkeypatch.setattr(kubernetes_version, "not_at_version", lambda *_: [name])
+    monkeypatch.setattr(kubernetes_upgrade, "not_at_version", lambda *_: [name])
     skipping = cluster.props(
         "demo-cp-1", version="1.35.4", cilium_version="1.19.6", skip_nodes=[name]
     )
