@@ -1,6 +1,5 @@
 """The running cluster autoscaler, and the node groups that it serves."""
 
-import base64
 import json
 from dataclasses import dataclass
 from typing import Any, Final
@@ -8,10 +7,10 @@ from typing import Any, Final
 from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER, POOL_NODE_LABEL
 
 from .api import KubernetesApi
-from .containers import Container
-from .fields import flag, number, parts, text_map
-from .kube_object import KubeObject
+from .fields import flag, number
+from .kinds import Secret
 from .scheduling import Place
+from .workloads import Deployment
 
 GROUP_OPTION: Final = "--nodes="
 """Precedes `min:max:type:location:name` in the autoscaler's command."""
@@ -27,25 +26,15 @@ class NodeGroup:
     """What is known about the next node of the group."""
 
 
-class Autoscaler(KubeObject):
+class Autoscaler(Deployment):
     """The Deployment of the cluster autoscaler."""
-
-    api_root = "/apis/apps/v1"
-    plural = "deployments"
 
     replicas = number("spec.replicas")
     mounts_config = flag("spec.template.spec.volumes")
-    _containers = parts("spec.template.spec.containers", Container)
 
     @property
     def command(self) -> list[str]:
-        return [*container.command for container in self._containers]
-
-
-class _Secret(KubeObject):
-    plural = "secrets"
-
-    data = text_map("data")
+        return [*container.command for container in self.containers]
 
 
 def node_groups(api: KubernetesApi) -> list[NodeGroup]:
@@ -65,8 +54,8 @@ def node_groups(api: KubernetesApi) -> list[NodeGroup]:
 
 def _node_configs(api: KubernetesApi) -> dict[str, Any]:
     """Return the entries of the autoscaler's config file by group, or none if it is unreadable."""
-    secret = api.get(_Secret, CLUSTER_AUTOSCALER, NAMESPACE) or _Secret({})
+    secret = api.get(Secret, CLUSTER_AUTOSCALER, NAMESPACE) or Secret({})
     try:
-        return dict(json.loads(base64.b64decode(secret.data["cluster.json"]))["nodeConfigs"])
+        return dict(json.loads(secret.value("cluster.json"))["nodeConfigs"])
     except KeyError, ValueError:
         return {}

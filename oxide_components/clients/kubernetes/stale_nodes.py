@@ -10,8 +10,8 @@ from http import HTTPStatus
 from oxide_components.errors import listed
 
 from .api import ApiUnavailableError, KubernetesApi, refusal_text
+from .drain import pods_on
 from .nodes import KubeNode
-from .pods import Pod
 
 _PREFIX = "hcloud://"
 
@@ -38,7 +38,7 @@ def delete_with_pods(api: KubernetesApi, name: str) -> None:
 def delete_pods_on(api: KubernetesApi, name: str) -> None:
     """Try all pods before raising, because an admission webhook or policy may keep only some."""
     refusals = []
-    for pod in api.all(Pod, fields=f"spec.nodeName={name}"):
+    for pod in pods_on(api, name):
         status, answer = api.request("DELETE", pod.path)
         if status >= HTTPStatus.MULTIPLE_CHOICES and status != HTTPStatus.NOT_FOUND:
             reason = refusal_text(status, answer).rstrip(".")

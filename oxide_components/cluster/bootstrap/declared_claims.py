@@ -9,10 +9,9 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from oxide_components.clients.kubernetes.kube_object import KubeObject
+from oxide_components.cluster.state.resource_types import CLAIM_TYPE, STATEFUL_SET_TYPE
 from oxide_components.cluster.state.stack_objects import read_stack_state
 from oxide_components.common.formats.paths import list_at, value_at
-
-_TYPES: Final = ("kubernetes:core/v1:PersistentVolumeClaim", "kubernetes:apps/v1:StatefulSet")
 
 _KEPT: Final = {
     "metadata": ("name", "namespace"),
@@ -22,7 +21,7 @@ _KEPT: Final = {
 
 def declared_claims(urn: str | None) -> Iterator[tuple[str, dict[str, Any]]]:
     """Yield the UID and an excerpt of each such object in the state that has the resource `urn`."""
-    for resource in read_stack_state(urn).of(*_TYPES):
+    for resource in read_stack_state(urn).of(CLAIM_TYPE, STATEFUL_SET_TYPE):
         uid = KubeObject(resource.manifest).uid
         if uid and isinstance(uid, str):
             yield uid, _excerpt(resource.manifest)

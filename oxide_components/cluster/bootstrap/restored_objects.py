@@ -3,11 +3,12 @@
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.talos_manifests import INVENTORY
 from oxide_components.clients.kubernetes.volumes import VolumeAttachment
+from oxide_components.clients.kubernetes.workloads import DaemonSet
 from oxide_components.cluster.addons.addon_guard import CLOUD_CONTROLLER
 
 from .api_gate_props import ApiGateProps
 
-_DAEMON_SETS = "/apis/apps/v1/namespaces/kube-system/daemonsets"
+_DAEMON_SETS = DaemonSet.collection("kube-system")
 _CILIUM_REPLACES = ("kube-proxy", "kube-flannel")
 
 

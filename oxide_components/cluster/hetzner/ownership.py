@@ -21,6 +21,7 @@ from oxide_components.common.facts.naming import (
     LABEL_UID,
     node_name,
 )
+from oxide_components.common.formats.urns import project_of, stack_of
 from oxide_components.engine.component import computed
 from oxide_components.engine.dependencies import without_dependencies
 
@@ -72,8 +73,7 @@ def stack_label() -> str:
 
 
 def stack_label_in(urn: str | None) -> str:
-    stack, _, rest = (urn or "").removeprefix("urn:pulumi:").partition("::")
-    return stack_label_for(rest.partition("::")[0], stack)
+    return stack_label_for(project_of(urn or ""), stack_of(urn or ""))
 
 
 def stack_label_for(project: str, stack: str) -> str:

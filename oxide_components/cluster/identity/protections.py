@@ -16,6 +16,7 @@ from oxide_components.clients.hetzner.api import FIREWALL
 from oxide_components.cluster.addons.metadata_policy import METADATA_ADDRESS
 from oxide_components.cluster.hetzner.manual_changes import is_admin_rule, is_ingress_rule
 from oxide_components.cluster.machine_config.config_validation import unpacked_profiles
+from oxide_components.cluster.state.resource_types import RELEASE_TYPE, ResourceType
 from oxide_components.common.facts.naming import ETCD_BACKUP_ROLE
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
 from oxide_components.engine.properties import is_fully_known
@@ -177,10 +178,10 @@ def _new_metadata_access(old: Any, new: Any) -> str | None:
     return listed(sorted(exempt(new) - exempt(old))) or None
 
 
-_PATCHES: Final = ("oxide:index:ClusterIdentity", "oxide:index:ConfigCheck"), "node_profiles"
-_CLEANUP: Final = ("oxide:index:CloudCleanup",)
-_UPGRADE: Final = ("oxide:index:KubernetesVersion",)
-_HELM_VALUES: Final = ("kubernetes:helm.sh/v3:Release",), "values"
+_PATCHES: Final = (ResourceType.CLUSTER_IDENTITY, ResourceType.CONFIG_CHECK), "node_profiles"
+_CLEANUP: Final = (ResourceType.CLOUD_CLEANUP,)
+_UPGRADE: Final = (ResourceType.KUBERNETES_VERSION,)
+_HELM_VALUES: Final = (RELEASE_TYPE,), "values"
 _RULES: Final = (FIREWALL,), "rules"
 _RESTORE: Final = "restore the previous value"
 

@@ -15,6 +15,7 @@ from oxide_components.cluster.machine_config.volume_changes import (
     with_encryption_of,
 )
 from oxide_components.cluster.run_data.caches import Outages
+from oxide_components.common.formats.urns import stack_of
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import ONLY_NEW, OxideError, Problem
 from oxide_components.settings.checks.profile_checks import finished_config_problems
@@ -80,7 +81,7 @@ def preview_secrets(node: NodeInputs, recorded: NodeInputs, config: str) -> None
 
 def _refuse_other_secrets(node: NodeInputs, live: str, wanted: str) -> None:
     if problem := drift(live, wanted):
-        stack = (node.urn or "").removeprefix("urn:pulumi:").partition("::")[0]
+        stack = stack_of(node.urn or "")
         fix = drift_fix(node.role, node.private_address, node.cluster_name, stack)
         raise OxideError(f"{node.node_name} {problem}. Its config was not changed; {fix}")
 

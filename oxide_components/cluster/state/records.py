@@ -24,7 +24,7 @@ from oxide_components.errors import Form
 from oxide_components.settings.schema.wait_conditions import WaitCondition
 
 from .resource import RecordedResource, from_input, from_input_list, from_output, from_output_list
-from .resource_types import ResourceType
+from .resource_types import RELEASE_TYPE, ResourceType
 
 type KubeconfigOutput = Literal["kubeconfig", "provider_kubeconfig"]
 
@@ -339,7 +339,7 @@ class KubernetesProviderRecord(ProviderRecord):
 
 
 class HelmReleaseRecord(RecordedResource):
-    type_token = "kubernetes:helm.sh/v3:Release"
+    type_token = RELEASE_TYPE
     release_name: str = from_input("name", "")
     version: str = from_input("version", "")
     installed_name: str = from_output("name", "")

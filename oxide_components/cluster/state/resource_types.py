@@ -1,13 +1,18 @@
-"""The names by which a state and a preview know Oxide's resource types."""
+"""The names by which a state and a preview know resource types."""
 
 from enum import StrEnum
 from typing import Final
 
 TYPE_PREFIX: Final = "oxide:index:"
 
+CLAIM_TYPE: Final = "kubernetes:core/v1:PersistentVolumeClaim"
+NAMESPACE_TYPE: Final = "kubernetes:core/v1:Namespace"
+STATEFUL_SET_TYPE: Final = "kubernetes:apps/v1:StatefulSet"
+RELEASE_TYPE: Final = "kubernetes:helm.sh/v3:Release"
+
 
 class ResourceType(StrEnum):
-    """A Pulumi type token."""
+    """The Pulumi type token of one of Oxide's resources."""
 
     API_GATE = "oxide:index:ApiGate"
     AUTHORITIES = "oxide:index:Authorities"

@@ -13,6 +13,12 @@ from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim
 from oxide_components.clients.kubernetes.workloads import StatefulSet
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.fail_over import first_ready
+from oxide_components.cluster.state.resource_types import (
+    CLAIM_TYPE,
+    NAMESPACE_TYPE,
+    RELEASE_TYPE,
+    STATEFUL_SET_TYPE,
+)
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import listed
 
@@ -24,11 +30,8 @@ from .volumes import ClusterVolume, VolumeState, cluster_volumes
 type OldVolumes = Mapping[str, Sequence[ClusterVolume]]
 """The volumes that a new PVC of the same name would not get, by its `namespace/name`."""
 
-_CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
-_STATEFUL_SET: Final = "kubernetes:apps/v1:StatefulSet"
-_NAMESPACE: Final = "kubernetes:core/v1:Namespace"
 _POSTGRES: Final = "kubernetes:postgresql.cnpg.io/v1:Cluster"
-_HELM: Final = ("kubernetes:helm.sh/v3:Release", "kubernetes:helm.sh/v4:Chart")
+_HELM: Final = (RELEASE_TYPE, "kubernetes:helm.sh/v4:Chart")
 
 _PAGE: Final = "docs/storage.md#getting-the-volume-back"
 
@@ -84,11 +87,11 @@ class NewObject:
     @cached_property
     def claim_pattern(self) -> re.Pattern[str] | None:
         """Matches the `namespace/name` of the PVCs that it had. Group 1 is its old name."""
-        if self._type not in (_CLAIM, _STATEFUL_SET, _NAMESPACE):
+        if self._type not in (CLAIM_TYPE, STATEFUL_SET_TYPE, NAMESPACE_TYPE):
             return None
-        if self._type == _CLAIM:
+        if self._type == CLAIM_TYPE:
             return re.compile(f"{self._namespace_pattern}/({self._name_pattern})")
-        if self._type == _NAMESPACE:
+        if self._type == NAMESPACE_TYPE:
             return re.compile(f"({self._name_pattern})/.+") if self.is_generated else None
         templates = self._object.claim_templates
         stems = "|".join(re.escape(str(template.name)) for template in templates)
@@ -100,7 +103,7 @@ class NewObject:
         """Like `claim_pattern`, for the PVCs that this run may add."""
         if self._type in _HELM:
             return self._helm_pattern
-        if self._type == _STATEFUL_SET:
+        if self._type == STATEFUL_SET_TYPE:
             return self.claim_pattern if self._new_ordinals else None
         if self._old_inputs is not None or self._brings_data:
             return None
@@ -129,7 +132,7 @@ class NewObject:
 
     def _missed(self, old: OldVolumes) -> Iterator[tuple[re.Match[str], list[ClusterVolume]]]:
         # A StatefulSet that is replaced under the same name finds its PVCs again.
-        ends_claims = self._is_replacement and (self._type == _CLAIM or self.is_generated)
+        ends_claims = self._is_replacement and (self._type == CLAIM_TYPE or self.is_generated)
         for claim, volumes in old.items():
             match = self.new_claims.fullmatch(claim) if self.new_claims else None
             if match is None or not self._adds_replica_of(claim):
@@ -141,7 +144,7 @@ class NewObject:
     def _brings_data(self) -> bool:
         if self._type == _POSTGRES:
             return PostgresCluster(self._inputs).is_recovered
-        return self._type == _CLAIM and PersistentVolumeClaim(self._inputs).names_its_data
+        return self._type == CLAIM_TYPE and PersistentVolumeClaim(self._inputs).names_its_data
 
     @property
     def _template(self) -> str:
@@ -162,7 +165,9 @@ class NewObject:
         return re.compile(f"{namespace if self._inputs else '.+'}/(?:.+-)?({name})(?:-.+)?")
 
     def _adds_replica_of(self, claim: str) -> bool:
-        return self._type != _STATEFUL_SET or int(claim.rpartition("-")[2]) in self._new_ordinals
+        return (
+            self._type != STATEFUL_SET_TYPE or int(claim.rpartition("-")[2]) in self._new_ordinals
+        )
 
     @cached_property
     def _new_ordinals(self) -> set[int]:

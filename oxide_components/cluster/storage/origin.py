@@ -88,9 +88,8 @@ class Origins:
         """By the `_tail` of their name."""
         existing = (*self._state.stateful_sets, *self._kubernetes.stateful_sets)
         templates = (
-            (f"{stateful_set.namespace}/{template.name}-{stateful_set.name}", template)
+            *zip(stateful_set.claim_prefixes, stateful_set.claim_templates, strict=True)
             for stateful_set in (*existing, *map(StatefulSet, self._state.at_restore.values()))
-            for template in stateful_set.claim_templates
         )
         return grouped(templates, lambda template: _tail(template[0]))
 

@@ -88,7 +88,7 @@ def _recovery(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
         yield "no scheduled backup", "set one up (docs/backups.md#scheduling-backups-to-s3)"
     if unpinned := cluster.identity.unpinned:
         yield "unpinned versions", _run(*(set_command(*setting) for setting in unpinned.items()))
-    if not cluster.is_protected:
+    if not cluster.identity.is_protected:
         yield "no deletion protection", _run(set_command("deletionProtection", "true"))
 
 

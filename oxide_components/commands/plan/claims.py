@@ -10,15 +10,16 @@ from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.clients.kubernetes.volumes import PersistentVolume, PersistentVolumeClaim
 from oxide_components.clients.kubernetes.workloads import StatefulSet
 from oxide_components.cluster.state.preview import Preview, Step
+from oxide_components.cluster.state.resource_types import (
+    CLAIM_TYPE,
+    NAMESPACE_TYPE,
+    RELEASE_TYPE,
+    STATEFUL_SET_TYPE,
+)
 from oxide_components.commands.output.streams import publishable
 from oxide_components.errors import OxideError
 
 from .other_changes import noun_of
-
-_CLAIM: Final = "kubernetes:core/v1:PersistentVolumeClaim"
-_NAMESPACE: Final = "kubernetes:core/v1:Namespace"
-_STATEFUL_SET: Final = "kubernetes:apps/v1:StatefulSet"
-_RELEASE: Final = "kubernetes:helm.sh/v3:Release"
 
 _RETAINED: Final = "docs/storage.md#when-a-pvc-is-deleted"
 _NOT_RETAINED: Final = "docs/storage.md#keeping-a-volume-when-its-pvc-is-deleted"
@@ -90,7 +91,7 @@ def claim_losses(preview: Preview, apis: Iterable[KubernetesApi]) -> list[str]:
             if risk and pv and not pv.is_retained:
                 lines.append(_risk_text(risk, claim, pv))
     unseen = (step for key, step in steps.items() if key not in seen)
-    lines += (_unchecked_text(step) for step in unseen if step.kind in (_CLAIM, _NAMESPACE))
+    lines += (_unchecked_text(step) for step in unseen if step.kind in (CLAIM_TYPE, NAMESPACE_TYPE))
     return [*map(publishable, lines)]
 
 
@@ -100,7 +101,7 @@ def _first(steps: Mapping[str, Step], keys: Iterable[str]) -> Step | None:
 
 def _is_upgrade(step: Step) -> bool:
     """Helm deletes the objects that an upgrade no longer renders. No preview shows them."""
-    return step.kind == _RELEASE and step.op == "update"
+    return step.kind == RELEASE_TYPE and step.op == "update"
 
 
 def _is_certain(step: Step) -> bool:
@@ -109,13 +110,13 @@ def _is_certain(step: Step) -> bool:
 
 def _keys(step: Step) -> Iterator[str]:
     """Yield a key for each object that the step can delete: its UID, or else its name."""
-    if step.kind == _STATEFUL_SET and step.op == "update":
+    if step.kind == STATEFUL_SET_TYPE and step.op == "update":
         yield from _scaled_away(step)
     elif _is_upgrade(step):
         yield _name(step)
     # Deleting a patch only gives up some fields of its object.
     elif step.deletes_object and re.fullmatch("kubernetes:.*(?<!Patch)", step.kind):
-        yield _name(step) if step.kind == _RELEASE else KubeObject(step.recorded).uid
+        yield _name(step) if step.kind == RELEASE_TYPE else KubeObject(step.recorded).uid
 
 
 def _scaled_away(step: Step) -> Iterator[str]:
@@ -142,7 +143,7 @@ def _answering(apis: Iterable[KubernetesApi]) -> Iterator[_Storage]:
 
 
 def _name(step: Step) -> str:
-    if step.kind == _RELEASE:
+    if step.kind == RELEASE_TYPE:
         return f"{step.recorded.get('namespace') or 'default'}/{step.recorded.get('name')}"
     return KubeObject(step.recorded).qualified_name
 
@@ -162,7 +163,7 @@ def _verb(step: Step) -> str:
 
 def _loss_text(step: Step, claim: PersistentVolumeClaim, pv: PersistentVolume | None) -> str:
     loss = _verb(step)
-    if step.kind != _CLAIM:
+    if step.kind != CLAIM_TYPE:
         loss = f"deleted, because {noun_of(step.kind)} {_name(step)} is {_verb(step)}"
     return f"PVC {claim.qualified_name} is {loss}. {_fate(pv)}"
 
@@ -189,7 +190,7 @@ def _fate(pv: PersistentVolume | None) -> str:
 
 def _unchecked_text(step: Step) -> str:
     loss = f"PVC {_name(step)} is {_verb(step)}"
-    if step.kind == _NAMESPACE:
+    if step.kind == NAMESPACE_TYPE:
         loss = f"Namespace {_name(step)} is {_verb(step)}, which deletes any PVC in it"
     return (
         f"{loss}. Oxide could not look it up in a cluster. A volume with the reclaim policy "

@@ -11,7 +11,7 @@ from typing import Final
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.cluster.state.preview import Step
 from oxide_components.cluster.state.records import AutoscaledPoolRecord, BootstrapRecord
-from oxide_components.cluster.state.resource_types import ResourceType
+from oxide_components.cluster.state.resource_types import RELEASE_TYPE, ResourceType
 
 _NOUNS: Final = {
     ResourceType.GATEWAY_API: "Gateway API CRDs",
@@ -21,7 +21,7 @@ _NOUNS: Final = {
     ResourceType.TALOS_IMAGE: "Talos image",
     "talos:machine/secrets:Secrets": "cluster secrets",
     "talos:cluster/kubeconfig:Kubeconfig": "kubeconfig",
-    "kubernetes:helm.sh/v3:Release": "Helm release",
+    RELEASE_TYPE: "Helm release",
     "hcloud:index/primaryIp:PrimaryIp": "primary IP",
     "hcloud:index/rdns:Rdns": "reverse DNS record",
     "hcloud:index/networkSubnet:NetworkSubnet": "subnet",

@@ -95,10 +95,6 @@ class RecordedCluster:
         return list(dict.fromkeys(cidrs)) or self.outputs.get("adminCidrs") or []
 
     @property
-    def is_protected(self) -> bool:
-        return self.identity.is_protected
-
-    @property
     def form(self) -> Form:
         return form_of(self.state, self._roster)
 

@@ -8,7 +8,7 @@ from typing import Self
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
-from oxide_components.cluster.state.records import CleanupRecord, IdentityRecord
+from oxide_components.cluster.state.records import CleanupRecord
 from oxide_components.cluster.storage.comparison import Assumptions, Comparison
 from oxide_components.cluster.storage.inventory import (
     HetznerInventory,
@@ -43,8 +43,7 @@ class StackComparison(Comparison):
     ) -> Self:
         """Without `api`, ask only Hetzner. The cluster must pass `can_compare`."""
         assumptions = assumptions or Assumptions()
-        identity = cluster.state.first(IdentityRecord, cluster=cluster.name)
-        uid = identity.uid if identity else None
+        uid = cluster.identity.uid
         hetzner = HetznerInventory.of(cluster.account, cluster.name, uid, cluster.server_ids)
         allow(hetzner.nodes)
         restore = last_restore(cluster, hetzner.nodes, is_restored=assumptions.is_restored)

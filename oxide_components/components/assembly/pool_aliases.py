@@ -6,6 +6,7 @@ from typing import Any
 
 import pulumi
 
+from oxide_components.common.formats.urns import name_of
 from oxide_components.engine.component import computed
 from oxide_components.provider.nodes.node import Node
 from oxide_components.provider.nodes.node_config import NodeConfig
@@ -36,6 +37,6 @@ def following(pools: Sequence[Any]) -> pulumi.ResourceOptions:
 
 
 def _node_alias(pool: str, node: str, of_pool: str | pulumi.Alias) -> pulumi.Alias:
-    old = of_pool.split("::", 3)[-1] if isinstance(of_pool, str) else of_pool.name
+    old = name_of(of_pool) if isinstance(of_pool, str) else of_pool.name
     # An alias that changes only the parent has no name.
     return pulumi.Alias(name=old + node.removeprefix(pool) if isinstance(old, str) else node)

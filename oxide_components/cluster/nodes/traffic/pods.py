@@ -8,6 +8,7 @@ from typing import Final
 
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.clients.kubernetes.drain import evict_pod
+from oxide_components.clients.kubernetes.kube_object import label_selector
 from oxide_components.clients.kubernetes.pod_status import is_failing, keeps_crashing
 from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.services import Service
@@ -131,10 +132,9 @@ class ServicePods:
 
 def replicas_of(api: KubernetesApi, service: Service) -> list[Pod]:
     """Return one pod for each replica, also a Pending one, which the EndpointSlices omit."""
-    labels = ",".join(f"{key}={value}" for key, value in service.selector.items())
     return [
         pod
-        for pod in api.all(Pod, service.namespace, labels=labels)
+        for pod in api.all(Pod, service.namespace, labels=label_selector(service.selector))
         # A StatefulSet, and an operator that reuses names, waits until the old pod is gone.
         if not (pod.is_finished or (pod.is_terminating and pod.has_owner("ReplicaSet")))
     ]
