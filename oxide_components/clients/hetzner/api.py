@@ -1,7 +1,7 @@
 """Clients, errors and resource kinds for the Hetzner API calls that bypass the hcloud provider."""
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from typing import Any, Final, Literal
 
 from hcloud import APIException, Client
@@ -82,13 +82,17 @@ def explained(subject: str) -> Iterator[None]:
 
 
 @contextmanager
-def unless_gone() -> Iterator[None]:
-    """Suppress Hetzner's `not_found` error in the block."""
+def ignoring(code: str) -> Iterator[None]:
+    """Suppress Hetzner's error with this code in the block."""
     try:
         yield
     except APIException as error:
-        if error.code != "not_found":
+        if error.code != code:
             raise
+
+
+def unless_gone() -> AbstractContextManager[None]:
+    return ignoring("not_found")
 
 
 def noun(kind: Kind) -> str:

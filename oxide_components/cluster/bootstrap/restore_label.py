@@ -13,9 +13,9 @@ from typing import Final, Self
 
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner.api import HetznerError, explained
+from oxide_components.clients.hetzner.api import HetznerError
 from oxide_components.clients.hetzner.clock import hetzner_time
-from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.project import Project, add_label
 from oxide_components.cluster.state.records import ApiGateRecord
 from oxide_components.common.facts.naming import LABEL_RESTORE
 from oxide_components.common.process.progress import log_warning
@@ -46,9 +46,7 @@ def label_command(server_id: int | str) -> str:
 
 
 def write_label(servers: Iterable[BoundServer], time: datetime) -> None:
-    with explained(f"label {LABEL_RESTORE}"):
-        for server in servers:
-            server.update(labels={**server.labels, LABEL_RESTORE: f"{time:{_TIME_FORMAT}}"})
+    add_label(servers, LABEL_RESTORE, f"{time:{_TIME_FORMAT}}")
 
 
 def last_restore(props: ApiGateProps) -> int | None:

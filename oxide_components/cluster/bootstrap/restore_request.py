@@ -12,8 +12,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from oxide_components.clients.hetzner.api import HetznerError, explained
-from oxide_components.cluster.hetzner.project import Project
+from oxide_components.clients.hetzner.api import HetznerError
+from oxide_components.cluster.hetzner.project import Project, add_label
 from oxide_components.engine.properties import is_known
 from oxide_components.settings.etcd_snapshots import LATEST, is_latest
 
@@ -40,10 +40,10 @@ def with_request(olds: BootstrapProps | None, news: BootstrapProps) -> Bootstrap
 
 def record_beginning(props: BootstrapProps) -> None:
     """Ignore a failure: the cluster is down, and only a resumed update needs the label."""
-    with suppress(HetznerError), explained(f"label {LABEL_REQUEST}"):
+    with suppress(HetznerError):
         servers = Project.of(props.run, props.cluster_name).by_node(props.server_of)
-        for server in filter(None, (servers.get(node.name) for node in props.control_planes)):
-            server.update(labels={**server.labels, LABEL_REQUEST: _label(props)})
+        control_planes = filter(None, (servers.get(node.name) for node in props.control_planes))
+        add_label(control_planes, LABEL_REQUEST, _label(props))
 
 
 def has_begun(props: BootstrapProps) -> bool:

@@ -253,6 +253,12 @@ def autoscaled(servers: Collection[BoundServer], network_id: int | None) -> list
     return sorted(members, key=lambda server: int(server.id))
 
 
+def add_label(servers: Iterable[BoundServer], key: str, value: str) -> None:
+    with explained(f"label {key}"):
+        for server in servers:
+            server.update(labels={**server.labels, key: value})
+
+
 def remove_server(server: BoundServer) -> None:
     """
     Delete a server if it still exists.

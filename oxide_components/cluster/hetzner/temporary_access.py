@@ -8,8 +8,7 @@ cluster, whose name would then count as taken.
 """
 
 import time
-from collections.abc import Collection, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
@@ -24,7 +23,7 @@ from hcloud.firewalls import (
 )
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner.api import explained, unless_gone
+from oxide_components.clients.hetzner.api import explained, ignoring, unless_gone
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.common.process.progress import comes_true
@@ -79,7 +78,7 @@ class Access:
             # End the access first, because Hetzner can refuse the deletion for a long time.
             _finish(self.firewall.set_rules([]))
             for target in self.firewall.applied_to or ():
-                with _ignoring("firewall_resource_not_found"):
+                with ignoring("firewall_resource_not_found"):
                     _finish(self.firewall.remove_from_resources([target]))
             if not comes_true(self._try_deletion, CHANGE_TIMEOUT):
                 raise OxideError(
@@ -141,7 +140,7 @@ class TemporaryFirewalls:
             _LABEL_ADDRESS: address,
             _LABEL_EXPIRY: str(int(expiry)),
         }
-        with _ignoring("uniqueness_error"):
+        with ignoring("uniqueness_error"):
             # hcloud annotates the labels as a string, but the API takes a mapping.
             created = self.client.firewalls.create(name, labels=labels)  # type: ignore[arg-type]
             _finish(created.actions or ())
@@ -157,7 +156,7 @@ class TemporaryFirewalls:
         for selector in sorted(selectors - access.selectors):
             selection = FirewallResourceLabelSelector(selector)
             target = FirewallResource("label_selector", label_selector=selection)
-            with _ignoring("firewall_already_applied"):
+            with ignoring("firewall_already_applied"):
                 _finish(firewall.apply_to_resources([target]))
         access.firewall.reload()
         return access
@@ -206,12 +205,3 @@ def _rules(address: str) -> list[FirewallRule]:
 def _finish(actions: Iterable[BoundAction]) -> None:
     for action in actions:
         action.wait_until_finished()
-
-
-@contextmanager
-def _ignoring(code: str) -> Iterator[None]:
-    try:
-        yield
-    except APIException as error:
-        if error.code != code:
-            raise

@@ -11,7 +11,7 @@ from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.access import ClusterAccess
-from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.project import Project, add_label
 from oxide_components.cluster.machine_config.config_diff import api_server_tag
 from oxide_components.common.facts.naming import (
     LABEL_KUBERNETES,
@@ -89,9 +89,7 @@ def has_attempt(cluster: ClusterAccess) -> bool:
 
 def label_attempt(cluster: ClusterAccess, version: str) -> None:
     """Record an upgrade before it begins. Unlike the state, a label survives a killed run."""
-    with explained(f"label {LABEL_KUBERNETES_ATTEMPT}"):
-        for server in _servers(cluster):
-            server.update(labels={**server.labels, LABEL_KUBERNETES_ATTEMPT: version})
+    add_label(_servers(cluster), LABEL_KUBERNETES_ATTEMPT, version)
 
 
 def label_upgrade(cluster: ClusterAccess, version: str) -> None:

@@ -9,12 +9,12 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, explained
+from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
 from oxide_components.cluster.bootstrap.fail_over import first_ready
 from oxide_components.cluster.bootstrap.restore_label import RecordedRestores
-from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.hetzner.project import Project, add_label
 from oxide_components.common.facts.naming import LABEL_RECONNECTED
 from oxide_components.errors import OxideError, listed
 
@@ -85,8 +85,6 @@ def settle_restore(comparison: Comparison, control_planes: Collection[str]) -> N
     can_reserve = any(not unbound.obstacle for unbound in reservable_losses(comparison))
     if can_reserve or not any(lost_objects(comparison)):
         return
-    label = {LABEL_RECONNECTED: str(comparison.last_restore)}
+    restore = str(comparison.last_restore)
     servers = comparison.hetzner.current().nodes
-    with explained(f"label {LABEL_RECONNECTED}"):
-        for server in filter(None, map(servers.get, control_planes)):
-            server.update(labels={**server.labels, **label})
+    add_label(filter(None, map(servers.get, control_planes)), LABEL_RECONNECTED, restore)
