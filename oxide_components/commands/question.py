@@ -8,5 +8,5 @@ def answer_to(question: str) -> str:
     return sys.stdin.readline().strip()
 
 
-def confirms() -> bool:
-    return answer_to("Type yes to continue: ").lower() == "yes"
+def confirms(question: str = "Type yes to continue: ") -> bool:
+    return answer_to(question).lower() == "yes"

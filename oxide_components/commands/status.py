@@ -7,7 +7,7 @@ from math import isnan
 from typing import Any, Final
 
 from oxide_components.common.facts.certificates import authority_expiry, client_expiry
-from oxide_components.common.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, Minor, parse
+from oxide_components.common.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, Minor, oldest
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.cost import current_cost
 
@@ -166,8 +166,8 @@ def _support(
 ) -> dict[str, Any]:
     """Return the oldest minor version that runs, or else the desired one, and its support's end."""
     texts = [*filter(None, running)] or [desired or ""]
-    parsed = (parse(text.removeprefix("v")) for text in texts)
-    minor = min((version.series for version in parsed if version), default=None)
+    version = oldest(texts)
+    minor = version.series if version else None
     end = ends.get(minor) if minor else None
     return {"version": minor and str(minor), "ends": end and end.isoformat()}
 

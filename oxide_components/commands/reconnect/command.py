@@ -23,7 +23,7 @@ from oxide_components.commands.report_blocks import Block, Line
 from oxide_components.commands.state.recorded_cluster import RecordedCluster, recorded_cluster
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
-from oxide_components.commands.survey.comparison import StackComparison, can_compare
+from oxide_components.commands.survey.comparison import StackComparison, require_whole
 from oxide_components.commands.terminal import print_report
 from oxide_components.common.process.progress import on_terminal
 from oxide_components.errors import OxideError, listed
@@ -73,11 +73,7 @@ class _Result:
 def reconnect(pulumi: PulumiCli, request: Request) -> int:
     """Return the exit code, which is 1 if the user has more to do than a refresh."""
     cluster = recorded_cluster(pulumi)
-    if not can_compare(cluster):
-        raise OxideError(
-            "the stack does not have a whole cluster, so Oxide cannot tell which volumes are the "
-            "cluster's. Run this command in the stack of the whole cluster"
-        )
+    require_whole(cluster)
     api = KubernetesApi(cluster.outputs["kubeconfig"], 3 * THOROUGH_TIMEOUT)
     comparison = _checked_comparison(cluster, api, request)
     offered = inheritances(comparison) if request.after_restore else []

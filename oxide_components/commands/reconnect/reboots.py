@@ -7,6 +7,7 @@ It does not drain them: their kubelets would see no eviction, and their operator
 from collections.abc import Callable, Iterator, Sequence, Sized
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import batched
 from typing import Final
 
 from oxide_components.clients.hetzner import api as hetzner_api
@@ -134,9 +135,7 @@ class Reboots:
             traffic.renew_watches(self._api, machines)
         if outdated and len(outdated) < len(self._older_workers()):
             traffic.await_pods(self._api)
-        size = self._rollout.max_unavailable
-        for start in range(0, len(outdated), size):
-            group = outdated[start : start + size]
+        for group in batched(outdated, self._rollout.max_unavailable, strict=False):
             unready_before = traffic.unready_pods(self._api)
             self._await(group, self._down_reason)
             for worker in group:

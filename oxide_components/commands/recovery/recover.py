@@ -34,6 +34,7 @@ from oxide_components.cluster.state.records import HetznerRecord, PrimaryIpRecor
 from oxide_components.cluster.state.resource import RecordedResource
 from oxide_components.cluster.state.resource_types import ResourceType
 from oxide_components.cluster.state.state import State
+from oxide_components.commands.question import confirms
 from oxide_components.commands.state.stack import PulumiCli, accounts_of, exported, import_state
 from oxide_components.common.facts.naming import KUBERNETES_OBJECTS
 from oxide_components.common.process.orphans import end_orphans
@@ -317,10 +318,8 @@ def _wait_for_one(kubernetes: KubernetesApi, seconds: float) -> list[str]:
 
 
 def _agreed(stack: str) -> bool:
-    print(
+    question = (
         f"This breaks the lock of the stack {stack}. Make sure that no `pulumi` command is "
-        "running on it, then type yes: ",
-        end="",
-        flush=True,
+        "running on it, then type yes: "
     )
-    return sys.stdin.readline().strip().lower() == "yes"
+    return confirms(question)

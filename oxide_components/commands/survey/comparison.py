@@ -17,6 +17,7 @@ from oxide_components.cluster.storage.inventory import (
 )
 from oxide_components.commands.output.streams import allow
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
+from oxide_components.errors import OxideError
 
 from .outdated_workers import (
     Restore,
@@ -91,3 +92,11 @@ class StackComparison(Comparison):
 def can_compare(cluster: RecordedCluster) -> bool:
     """Return False if the stack has no whole cluster, for example only a worker pool."""
     return bool(cluster.state.of(CleanupRecord, cluster=cluster.name))
+
+
+def require_whole(cluster: RecordedCluster) -> None:
+    if not can_compare(cluster):
+        raise OxideError(
+            "the stack does not have a whole cluster, so Oxide cannot tell which volumes are the "
+            "cluster's. Run this command in the stack of the whole cluster"
+        )

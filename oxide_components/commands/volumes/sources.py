@@ -18,7 +18,7 @@ from oxide_components.commands.state.recorded_cluster import (
 )
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.commands.survey.cluster import THOROUGH_TIMEOUT
-from oxide_components.commands.survey.comparison import can_compare
+from oxide_components.commands.survey.comparison import require_whole
 from oxide_components.errors import OxideError
 
 
@@ -32,11 +32,7 @@ def whole_cluster(pulumi: PulumiCli) -> RecordedCluster:
             f"{error}. To see the volumes that a destroy has kept, run "
             "`hcloud volume list --selector pv-name` (docs/destroy.md#destroying)"
         ) from None
-    if not can_compare(cluster):
-        raise OxideError(
-            "the stack does not have a whole cluster, so Oxide cannot tell which volumes are the "
-            "cluster's. Run this command in the stack of the whole cluster"
-        )
+    require_whole(cluster)
     return cluster
 
 
