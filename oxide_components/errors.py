@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, Literal, Self
+lazy from datetime import datetime
 
 from oxide_components.messages.config_commands import is_within, remove_command, set_command
 from oxide_components.messages.own_command import spelled
@@ -50,6 +51,11 @@ def listed(names: Sequence[str], most: int = 5, before_count: str = ", ") -> str
 
 def counted(number: int, noun: str) -> str:
     return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
+def utc_time(time: datetime) -> str:
+    """Format a time that is in UTC for a message."""
+    return f"{time:%Y-%m-%d %H:%M} UTC"
 
 
 class OxideError(Exception):

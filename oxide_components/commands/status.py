@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from oxide_components.common.facts.certificates import authority_expiry, client_expiry
 from oxide_components.common.facts.versions import KUBERNETES_ENDS, TALOS_ENDS, Minor, oldest
+from oxide_components.errors import utc_time
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.cost import current_cost
 
@@ -231,7 +232,7 @@ def _facts(data: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     ends = (f"{name} until {end or _UNKNOWN}" for name, end in data["credentials_expire"].items())
     yield "Credentials", ", ".join(ends)
     for access in data["temporary_access"] or ():
-        expiry = f"{datetime.fromisoformat(access['expires']):%Y-%m-%d %H:%M} UTC"
+        expiry = utc_time(datetime.fromisoformat(access["expires"]))
         yield "Firewall", f"temporary access for {access['address']} (expiry: {expiry})"
     support = [
         f"{name} {period['version']} until {period['ends'] or otherwise}"
@@ -257,4 +258,4 @@ def _backup(backups: Mapping[str, Any] | None) -> str:
     time = datetime.fromisoformat(backups["last_success"])
     hours = (datetime.now(UTC) - time).total_seconds() / 3600
     age = f"{hours:.1f} hours" if hours < 48 else f"{hours / 24:.0f} days"
-    return f"{time:%Y-%m-%d %H:%M} UTC, {age} ago"
+    return f"{utc_time(time)}, {age} ago"

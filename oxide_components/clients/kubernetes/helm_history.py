@@ -12,7 +12,7 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, utc_time
 
 from .api import MERGE_PATCH, KubernetesApi, refusal_text
 from .fields import text
@@ -210,7 +210,7 @@ class HelmHistory:
                 raise OxideError(
                     f"another Helm operation is in progress on {self._release} (revision "
                     f"{killed.number}, {killed.status}). This stack did not start it. Wait for "
-                    f"it to end, then run `pulumi up` again. After {free:%Y-%m-%d %H:%M} UTC, "
+                    f"it to end, then run `pulumi up` again. After {utc_time(free)}, "
                     "Oxide treats the operation as abandoned and continues anyway"
                 )
             end_orphans()

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.grouping import grouped
 
 from .controllers import LOG, UNKNOWN_FORMAT, Failure, LogFormatError, failures_in
 from .node_api import schematic_in
@@ -67,9 +68,7 @@ class TalosNodes:
     def config_failures(self) -> dict[str, list[Failure]]:
         nodes = ",".join(self._addresses)
         log = self._talosctl.run("logs", LOG, "--tail=500", node=nodes, endpoint=self._endpoints)
-        lines: dict[str, list[str]] = {}
-        for line in log.splitlines():
-            lines.setdefault(line.partition(": ")[0], []).append(line)
+        lines = grouped(log.splitlines(), lambda line: line.partition(": ")[0])
         addresses = lines.keys() & self._addresses
         if log.strip() and not addresses:
             raise LogFormatError(UNKNOWN_FORMAT)

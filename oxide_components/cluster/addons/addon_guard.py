@@ -8,7 +8,7 @@ from oxide_components.clients.kubernetes.kube_object import KubeObject
 from oxide_components.clients.kubernetes.services import Service
 from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import OxideError, counted, listed
 
 CLOUD_CONTROLLER = "cloudController"
 CSI = "csi"
@@ -91,7 +91,7 @@ def switch_off_refusals(before: Sequence[str], after: Sequence[str], kubeconfig:
             continue
         names = [resource.qualified_name for resource in resources if users.are(resource)]
         if names:
-            count = f"{len(names)} {users.kind.__name__}{'s' if len(names) > 1 else ''}"
+            count = counted(len(names), users.kind.__name__)
             reason = users.refusal.format(count=count, names=listed(names, 5, " and "))
             refusals.append(f"oxide:addons.{name} cannot be disabled: {reason}")
     return refusals

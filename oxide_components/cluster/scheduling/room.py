@@ -27,6 +27,7 @@ from oxide_components.clients.kubernetes.pods import Pod
 from oxide_components.clients.kubernetes.volumes import PersistentVolume
 from oxide_components.cluster.addons.addon_guard import CSI_DRIVER
 from oxide_components.common.formats.quantities import amount
+from oxide_components.common.grouping import grouped
 
 from .forecast import Drain, Move, Removal, Restart
 
@@ -154,9 +155,7 @@ class _FreeRoom:
             if pod.qualified_name not in moving and not pod.has_owner("Job")
         ]
         self._requests = _requests(residents, volumes)
-        self._residents = defaultdict[str, list[Pod]](list)
-        for pod in residents:
-            self._residents[pod.node_name].append(pod)
+        self._residents = grouped(residents, lambda pod: pod.node_name)
         self.on_nodes = cache(self._on_nodes)
         self._on_node = cache(self._free)
 
@@ -172,7 +171,7 @@ class _FreeRoom:
         limits = {**node.allocatable, Resource.VOLUMES: str(VOLUMES_PER_SERVER)} if node else {}
         if resource not in limits:
             return Decimal("Infinity")
-        staying = [pod for pod in self._residents[name] if pod.priority >= priority]
+        staying = [pod for pod in self._residents.get(name, ()) if pod.priority >= priority]
         used = sum(self._requests[pod.qualified_name][resource] for pod in staying)
         share = self._shares.get(name, {}).get(resource, 1)
         return max(amount(limits[resource]) * share - used, Decimal())

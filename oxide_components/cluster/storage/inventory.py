@@ -1,7 +1,7 @@
 """Lists volumes and load balancers at Hetzner, in Kubernetes and in the state."""
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Final, Self
@@ -38,6 +38,7 @@ from oxide_components.cluster.state.records import (
 )
 from oxide_components.cluster.state.state import State
 from oxide_components.common.formats.paths import list_at
+from oxide_components.common.grouping import grouped
 from oxide_components.errors import OxideError
 from oxide_components.settings.schema.charts import CsiAddon
 
@@ -278,10 +279,3 @@ class StateInventory:
     def _objects[T: KubeObject](self, group: str, kind: type[T]) -> list[T]:
         resources = self._state.of(f"kubernetes:{group}:{kind.__name__}")
         return [kind(resource.manifest) for resource in resources]
-
-
-def grouped[T](entries: Iterable[T], key: Callable[[T], str]) -> dict[str, list[T]]:
-    groups: dict[str, list[T]] = {}
-    for entry in entries:
-        groups.setdefault(key(entry), []).append(entry)
-    return groups

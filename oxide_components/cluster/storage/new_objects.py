@@ -19,11 +19,11 @@ from oxide_components.cluster.state.resource_types import (
     RELEASE_TYPE,
     STATEFUL_SET_TYPE,
 )
+from oxide_components.common.grouping import grouped
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import listed
+from oxide_components.errors import listed, utc_time
 
 from .comparison import Comparison, gate_comparison
-from .inventory import grouped
 from .labels import GENERATED_SUFFIX
 from .volumes import ClusterVolume, VolumeState, cluster_volumes
 
@@ -215,7 +215,7 @@ def _is_in_use(entry: ClusterVolume) -> bool:
 
 
 def _described(entry: ClusterVolume) -> str:
-    return f"volume {entry.id} from {entry.volume.created:%Y-%m-%d %H:%M} UTC"
+    return f"volume {entry.id} from {utc_time(entry.volume.created)}"
 
 
 def _ordinals(inputs: Mapping[str, Any]) -> range:

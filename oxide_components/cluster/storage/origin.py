@@ -9,8 +9,9 @@ from hcloud.volumes import BoundVolume
 
 from oxide_components.clients.kubernetes.volumes import PersistentVolumeClaim
 from oxide_components.clients.kubernetes.workloads import StatefulSet
+from oxide_components.common.grouping import grouped
 
-from .inventory import KubernetesInventory, StateInventory, grouped
+from .inventory import KubernetesInventory, StateInventory
 from .labels import as_labelled, claim_uid, labelled_claim, may_be_shortened
 
 _ORDINAL: Final = re.compile(r"-\d+$")

@@ -10,6 +10,7 @@ from hcloud.volumes import BoundVolume
 from oxide_components.clients.kubernetes.volumes import PersistentVolume, PersistentVolumeClaim
 from oxide_components.cluster.bootstrap.restore_label import restore_time
 from oxide_components.cluster.hetzner.deletion_refusals import is_protected
+from oxide_components.errors import utc_time
 
 from .comparison import Comparison
 from .labels import (
@@ -241,9 +242,11 @@ class ClusterVolume:
             state = f"uses the PV {self.other_pv}"
             pv = self.comparison.lookup.pv(self.other_pv)
             if current := self.comparison.hetzner.volumes.get(pv.volume_handle if pv else ""):
-                state = f"uses volume {current.id} from {_creation_time(current)}"
+                state = f"uses volume {current.id} from {utc_time(current.created)}"
         claim = self.claim or labelled_claim(self.volume)
-        return f"was created for PVC {claim} on {_creation_time(self.volume)}, but that PVC {state}"
+        return (
+            f"was created for PVC {claim} on {utc_time(self.volume.created)}, but that PVC {state}"
+        )
 
     @property
     def command(self) -> str:
@@ -285,7 +288,3 @@ def _binding_of(pv: PersistentVolume) -> VolumeState:
         case "Pending" | "Available" | "Released":
             return VolumeState.RESERVED
     return VolumeState.BOUND
-
-
-def _creation_time(volume: BoundVolume) -> str:
-    return f"{volume.created:%Y-%m-%d %H:%M} UTC"

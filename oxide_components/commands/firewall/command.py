@@ -14,7 +14,7 @@ from oxide_components.commands.advice import for_stack
 from oxide_components.commands.state.stack import PulumiCli
 from oxide_components.common.facts.hetzner_limits import MAX_FIREWALLS_PER_SERVER
 from oxide_components.common.process.progress import comes_true
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import OxideError, listed, utc_time
 
 from .projects import StackProject, projects_of
 
@@ -33,7 +33,7 @@ def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
         _await_applied(firewalls, access)
         _report_reach(firewalls, address)
     print(for_stack(f"To end the access, run `{access.close_command}`.", pulumi.stack))
-    print(f"After {access.expiry:%Y-%m-%d %H:%M} UTC, the next update, open or close removes it.")
+    print(f"After {utc_time(access.expiry)}, the next update, open or close removes it.")
 
 
 def _report_reach(firewalls: TemporaryFirewalls, address: str) -> None:

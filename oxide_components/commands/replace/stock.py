@@ -1,6 +1,5 @@
 """Checks Hetzner's stock before `oxide replace --new-server` deletes servers."""
 
-from collections import defaultdict
 from collections.abc import Sequence
 
 from oxide_components.cluster.hetzner.placeholder_key import ssh_key_id
@@ -8,13 +7,12 @@ from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.stock import ServerTypesProps, try_types
 from oxide_components.cluster.nodes.replacement import Target
 from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.grouping import grouped
 
 
 def require_stock(targets: Sequence[Target]) -> None:
     """Raise NoTrialServerError unless Hetzner delivers a trial server for each node."""
-    pools = defaultdict[tuple[str, str], list[Target]](list)
-    for target in targets:
-        pools[target.props.cluster_name, target.wanted.pool].append(target)
+    pools = grouped(targets, lambda target: (target.props.cluster_name, target.wanted.pool))
     for (cluster, pool), members in pools.items():
         first = members[0]
         project = Project.of(first.props.run, cluster)

@@ -25,7 +25,7 @@ from oxide_components.cluster.bootstrap.restore_label import (
 from oxide_components.cluster.state.records import ApiGateRecord
 from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts import naming
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, utc_time
 
 from .cluster import THOROUGH_TIMEOUT
 from .deadlines import TimedTalosctl
@@ -45,9 +45,7 @@ class Restore:
         return cls(time=hetzner_time().replace(microsecond=0), is_recorded=False)
 
     def __str__(self) -> str:
-        return (
-            f"the restore of {self.time:%Y-%m-%d %H:%M} UTC" if self.is_recorded else "the restore"
-        )
+        return f"the restore of {utc_time(self.time)}" if self.is_recorded else "the restore"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,7 +19,7 @@ from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.common.facts.naming import ETCD_BACKUP
 from oxide_components.common.formats.cron import cron_schedule
 from oxide_components.common.process.private_files import scratch_directory
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, utc_time
 from oxide_components.settings.etcd_snapshots import Bucket, snapshot_problem
 
 from .checks import Check, Result, judged, skipped, unchecked
@@ -56,10 +56,10 @@ def backup_results(
     if newest is None:
         if due is None or due < job.created_at:
             return [skipped(check, "the first backup is not due yet") for check in CHECKS]
-        problem = f"the bucket has no scheduled backup, although one was due at {_shown(due)}"
+        problem = f"the bucket has no scheduled backup, although one was due at {utc_time(due)}"
         return _both(Finding("backups", problem, _NEW_BACKUP))
     taken, address = newest
-    recent = judged(Check.BACKUP, f"the newest is from {_shown(taken)}", _age(taken, due))
+    recent = judged(Check.BACKUP, f"the newest is from {utc_time(taken)}", _age(taken, due))
     if not keys:
         return [recent, skipped(Check.BACKUP_CONTENT, "needs --age-key")]
     authority = credentials(cluster.outputs["kubeconfig"]).certificate_authority
@@ -69,10 +69,6 @@ def backup_results(
 
 def _both(finding: Finding) -> list[Result]:
     return [judged(check, "", [finding]) for check in CHECKS]
-
-
-def _shown(time: datetime) -> str:
-    return f"{time:%Y-%m-%d %H:%M} UTC"
 
 
 def _bucket(api: KubernetesApi, job: CronJob) -> Bucket:
@@ -94,7 +90,8 @@ def _bucket(api: KubernetesApi, job: CronJob) -> Bucket:
 def _age(taken: datetime, due: datetime | None) -> Iterator[Finding]:
     if due and taken < due:
         problem = (
-            f"the newest is too old: it is from {_shown(taken)}, and one was due at {_shown(due)}"
+            f"the newest is too old: it is from {utc_time(taken)}, "
+            f"and one was due at {utc_time(due)}"
         )
         yield Finding("backups", problem, _NEW_BACKUP)
 

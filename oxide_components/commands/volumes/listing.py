@@ -19,7 +19,7 @@ from oxide_components.commands.survey.comparison import StackComparison
 from oxide_components.commands.survey.outdated_workers import recorded_restores
 from oxide_components.commands.terminal import print_report
 from oxide_components.common.facts.naming import LABEL_CLUSTER
-from oxide_components.errors import OxideError
+from oxide_components.errors import OxideError, counted
 
 from .sources import prices_of, ready_api, whole_cluster
 
@@ -141,7 +141,7 @@ def volume_table(volumes: Sequence[_Data], currency: str | None) -> Table:
 def sum_text(total: _Data, currency: str | None) -> str:
     if not (count := total["count"]):
         return "none"
-    text = f"{count} {'volume' if count == 1 else 'volumes'}, {total['size_gb']} GB"
+    text = f"{counted(count, 'volume')}, {total['size_gb']} GB"
     if currency is None:
         return text
     return f"{text}, {total['monthly_price']:.2f} {currency} a month without VAT"

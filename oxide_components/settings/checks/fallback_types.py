@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from oxide_components.common.facts.hetzner_limits import server_type_architecture
+from oxide_components.common.grouping import grouped
 from oxide_components.errors import ATTENTION, WARNING, Problem, listed
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.policy import need
@@ -12,9 +13,7 @@ from oxide_components.settings.schema.settings import Settings
 
 def fallback_problems(settings: Settings, catalogue: Catalogue | None) -> Iterator[Problem]:
     """Yield a problem for each fallback type that no server can use."""
-    users: dict[str, list[Group]] = {}
-    for group in groups(settings):
-        users.setdefault(group.fallback_path, []).append(group)
+    users = grouped(groups(settings), lambda group: group.fallback_path)
     for path, sharing in users.items():
         for index, fallback in enumerate(sharing[0].pool.fallback_server_types or ()):
             setting = f"{path}[{index}]"

@@ -25,7 +25,7 @@ from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.messages.redaction import SECRET_TEXT, show
 
 from .machine_config_patches import documents
-from .newer_documents import newer_part
+from .newer_documents import DELETION, newer_part
 from .translation import Piece, translate
 
 
@@ -82,7 +82,6 @@ class Document:
         return Problem(setting, shown, reason, fix, level=level, evidence=str(value))
 
 
-_DELETE: Final = {"$patch": "delete"}
 _EXEMPT_BY_DEFAULT: Final = {"namespaces": ("kube-system",), "usernames": (), "runtimeClasses": ()}
 
 _UNIQUE: Final = {
@@ -220,7 +219,7 @@ def deletes(document: Document, path: str) -> bool:
         if not isinstance(value, dict):
             return False
         value = value.get(key)
-        if value == _DELETE:
+        if value == DELETION:
             return True
     return False
 
@@ -302,7 +301,7 @@ def _component_problems(document: Document, *, is_worker: bool) -> Iterator[Prob
         if not isinstance(arguments, Mapping) or (is_worker and component.startswith("cluster.")):
             continue
         for flag in flags.split():
-            if flag in arguments and arguments[flag] != _DELETE:
+            if flag in arguments and arguments[flag] != DELETION:
                 reason = (
                     "overrides a flag that Talos reserves, so Talos would not start the component"
                 )

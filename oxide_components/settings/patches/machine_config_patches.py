@@ -31,12 +31,10 @@ from oxide_components.settings.policy import VALUE_NEED_2, unless_recorded
 
 from .conflicting_kinds import INSTALLED, as_written, no_effect_problems, translation_problems
 from .credential_lifetime import lifetime_problems
-from .newer_documents import is_deletion
+from .newer_documents import DELETION, is_deletion
 from .secret_patches import SecretPatch
 from .standard_images import STANDARD_IMAGES, is_standard_image
 from .translation import pieces_of
-
-_DELETE: Final = {"$patch": "delete"}
 
 _FROM_VERSION: Final = (
     "is set from the Kubernetes version",
@@ -343,7 +341,7 @@ def ineffective(document: Mapping[str, Any], *, worker: bool) -> Iterator[Proble
     for path, value in _touched(document, _INEFFECTIVE):
         allowed, reason, fix = _INEFFECTIVE[path]
         # Kubelet arguments are strings, so "true" equals true.
-        if value not in (None, _DELETE) and as_text(value) != as_text(allowed):
+        if value not in (None, DELETION) and as_text(value) != as_text(allowed):
             level: Level = WARNING if path.startswith("machine.install.") else "refused"
             yield Problem(path, show(value), reason, fix, level=level)
     if worker:
@@ -386,7 +384,7 @@ def _touched(document: Mapping[str, Any], paths: Iterable[str]) -> Iterator[tupl
         value: Any = document
         for part in path.split("."):
             if isinstance(value, Mapping) and value.get("$patch") == "delete":
-                yield path, _DELETE
+                yield path, DELETION
                 break
             if not isinstance(value, Mapping) or part not in value:
                 break
@@ -403,4 +401,4 @@ def _at(document: Mapping[str, Any], path: str) -> Mapping[str, Any]:
 def _entries(document: Mapping[str, Any], path: str) -> list[tuple[str, object]]:
     """Return the keys and values of a mapping, except for those that the patch deletes."""
     entries = _at(document, path).items()
-    return [(str(key), entry) for key, entry in entries if key != "$patch" and entry != _DELETE]
+    return [(str(key), entry) for key, entry in entries if key != "$patch" and entry != DELETION]

@@ -28,6 +28,7 @@ from oxide_components.common.formats import go_yaml
 
 _MARKER: Final = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
 _PATCH: Final = "$patch"
+DELETION: Final = {_PATCH: "delete"}
 
 type _Identity = tuple[str, str]
 

@@ -26,12 +26,11 @@ from oxide_components.common.facts.naming import NOT_A_LOAD_BALANCER_TARGET
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
 
-from .newer_documents import document_texts, is_deletion, is_empty, merged
+from .newer_documents import DELETION, document_texts, is_deletion, is_empty, merged
 from .standard_images import without_standard_images
 
 type _Document = Mapping[str, Any]
 
-_DELETE: Final = {"$patch": "delete"}
 _HOST_DNS: Final = "machine.features.hostDNS"
 _API_ACCESS: Final = "machine.features.kubernetesTalosAPIAccess"
 _EXEMPTIONS: Final = "configuration.exemptions.namespaces"
@@ -173,7 +172,7 @@ class _Translator:
             self._rewrites_node = False
             for key, default in (("taints", CONTROL_PLANE), ("labels", NOT_A_LOAD_BALANCER_TARGET)):
                 if isinstance(given := fields.get(key) or {}, dict):
-                    fields[key] = {default: _DELETE, **given}
+                    fields[key] = {default: DELETION, **given}
         return fields
 
     def _plugin(self, text: str, kind: str, fields: dict[str, Any]) -> Iterator[Piece]:
@@ -181,7 +180,7 @@ class _Translator:
         if is_deletion(fields):
             if str(name) in self._plugins:
                 # Talos finds the entry to delete by the first key.
-                yield _piece(kind, ADMISSION, [{"name": name, **_DELETE}])
+                yield _piece(kind, ADMISSION, [{"name": name, **DELETION}])
         elif _has_deletion(fields):
             yield Piece(text, f"{kind}.configuration")
         else:
@@ -196,13 +195,13 @@ class _Translator:
         if kind in self._deletions_ahead:
             self._deletions_ahead.remove(kind)
         elif kind == "KubeTalosAPIAccessConfig":
-            yield _piece(kind, _API_ACCESS, _DELETE)
+            yield _piece(kind, _API_ACCESS, DELETION)
         elif kind in ("KubeAuditPolicyConfig", "KubeCredentialProviderConfig"):
             path = CONFLICTING_KINDS[kind]["configuration"]
             if not (self._is_worker and path.startswith("cluster.")):
-                yield _piece(kind, path, _DELETE)
+                yield _piece(kind, path, DELETION)
         elif kind not in ("KubeFlannelCNIConfig", "KubeProxyConfig", "UnattendedInstallConfig"):
-            yield Piece(text, kind, value=_DELETE)
+            yield Piece(text, kind, value=DELETION)
 
     def _fields(self, text: str, kind: str, fields: _Document) -> Iterator[Piece]:
         if not (paths := CONFLICTING_KINDS[kind]):
@@ -231,7 +230,7 @@ class _Translator:
         else:
             if path.endswith(".credentialProviderConfig") and not _has_deletion(value):
                 # Talos replaces the new field, but merges the old one.
-                yield _piece(source, path, _DELETE)
+                yield _piece(source, path, DELETION)
             yield _piece(source, path, value)
 
     def _labels(self, source: str, path: str, labels: dict[str, Any]) -> Iterator[Piece]:
@@ -245,7 +244,7 @@ class _Translator:
 
     def _taints(self, source: str, path: str, taints: dict[str, Any]) -> Iterator[Piece]:
         """With a main document, a switch decides whether Talos adds the control plane's taint."""
-        taint = _DELETE if is_deletion(taints) else taints.get(CONTROL_PLANE)
+        taint = DELETION if is_deletion(taints) else taints.get(CONTROL_PLANE)
         is_default = taint in ("NoSchedule", ":NoSchedule") and not self._is_worker
         if taint is not None:
             yield _piece(source, "cluster.allowSchedulingOnControlPlanes", not is_default)
@@ -268,7 +267,7 @@ def _discovery(documents: Sequence[_Document]) -> Iterator[Piece]:
         yield _piece(DISCOVERY_KIND, "cluster.discovery.enabled", False)
     elif len(services) > 1 or services[0].keys() != _DEFAULT_DISCOVERY.keys():
         # The old section has room for one endpoint. Without it, Talos 1.14 reads the documents.
-        yield _piece(DISCOVERY_KIND, "cluster.discovery", _DELETE)
+        yield _piece(DISCOVERY_KIND, "cluster.discovery", DELETION)
         yield from (Piece(_kind_text(DISCOVERY_KIND, service)) for service in services)
     else:
         path = "cluster.discovery.registries.service.endpoint"
