@@ -192,8 +192,9 @@ def _may_run_elsewhere(removal: Removal, claim: str) -> bool:
     """A node that is down does not show whether it had the pod of a PV that other nodes match."""
     name = removal.local_data.claims[claim]
     node = removal.nodes[name]
-    is_named = name in listed_values(removal.destinations.volumes[claim].node_terms)
-    return not (is_named or (node and node.is_ready))
+    if node and node.is_ready:
+        return False
+    return name not in listed_values(removal.destinations.volumes[claim].node_terms)
 
 
 def doubtful_claims_warning(claims: Sequence[str]) -> str:
