@@ -19,7 +19,7 @@ _UNITS: Final = {Resource.MEMORY: "Mi", Resource.CPU: "m", Resource.VOLUMES: ""}
 _PODS_FIRST: Final = "If your program declares these pods, change them in an earlier update"
 """Pulumi changes and deletes a program's own objects after the nodes."""
 
-_TYPE_FIRST: Final = "If it makes the room, set a larger server type in an earlier update"
+_TYPE_FIRST: Final = "To use larger servers, set a larger server type in an earlier update"
 """Nodes are removed before the others change."""
 
 _CONTROL_PLANES_FIRST: Final = (
@@ -189,7 +189,7 @@ def release_steps(removal: Removal) -> str:
 
 
 def _may_run_elsewhere(removal: Removal, claim: str) -> bool:
-    """A node that is down does not show whether it had the pod of a PV that other nodes match."""
+    """If the node is down and the PV does not name it, the PVC may be in use on another node."""
     name = removal.local_data.claims[claim]
     node = removal.nodes[name]
     if node and node.is_ready:

@@ -204,7 +204,7 @@ def old_volumes(comparison: Comparison) -> OldVolumes:
 
 
 def _is_waiting(entry: ClusterVolume) -> bool:
-    """That includes a volume in use, which waits once its PVC is replaced."""
+    """A volume in use counts too, because a replacement of its PVC releases it."""
     if entry.other_pv or entry.has_other_use or not all(pv.is_retained for pv in entry.pvs):
         return False
     return entry.binding in (VolumeState.RELEASED, VolumeState.WITHOUT_PV, VolumeState.BOUND)

@@ -24,7 +24,9 @@ def pending_findings(comparison: Comparison) -> Iterator[Finding]:
         if claim.storage_class in kubernetes.storage_classes:
             yield Finding(f"PVC {name}", problem, _FIX.format(objects="volumes"))
         elif claim.storage_class not in kubernetes.all_classes:
-            step = "create that StorageClass, or recreate the PVC with one of `kubectl get sc`"
+            step = (
+                "create that StorageClass, or recreate the PVC with a class from `kubectl get sc`"
+            )
             yield Finding(f"PVC {name}", problem, step)
     for service in controlled_services(comparison):
         if service.has_address:
