@@ -14,6 +14,7 @@ COUNTS_FILE = "OXIDE_COUNTS"
 
 _SEVERITY = ("passed", "skipped", "failed")
 _EXCEPTION = re.compile(r"[\w.]*(Error|Exception)\b")
+_LOGGED_ERROR = re.compile(r"\berror:|^oxide: (?!warning)|^Unable to connect")
 _WIDTH = 300
 
 
@@ -86,7 +87,8 @@ class Summary:
 
 
 def _reason(report: str) -> str:
-    """The first line of the error, and the exception of a traceback that the error quotes."""
+    """The first line of the error, and the first errors and the last exception of a quoted log."""
     lines = [line[1:].strip() for line in report.splitlines() if line.startswith("E ")]
-    errors = [line for line in lines[1:] if _EXCEPTION.match(line)]
-    return " ... ".join(line[:_WIDTH] for line in [*lines[:1], *errors[-1:]])
+    errors = [line for line in lines[1:] if _LOGGED_ERROR.search(line)]
+    exceptions = [line for line in lines[1:] if _EXCEPTION.match(line)]
+    return " ... ".join(line[:_WIDTH] for line in [*lines[:1], *errors[:2], *exceptions[-1:]])
