@@ -34,6 +34,7 @@ class FakeKubernetesApi(KubernetesApi):
         path: str,
         body: Any = None,
         content_type: str = "application/json",
+        accept: str = "application/json",
     ) -> tuple[int, bytes]:
         """One request to one control plane."""
         world = self.world
@@ -60,6 +61,8 @@ class FakeKubernetesApi(KubernetesApi):
         if response := workloads.answer(world, method, parts, query.get("labelSelector", "")):
             return response
         match method, parts:
+            case "HEAD", ["openapi", "v2"]:
+                return 200, b""
             case "GET", ["readyz"]:
                 return 200, b"ok"
             case "GET", ["api", "v1", "nodes"]:

@@ -37,6 +37,8 @@ delay a preview while the cluster is down.
 MERGE_PATCH = "application/merge-patch+json"
 _LEASE_NAMESPACE = "kube-node-lease"
 _JSON = "application/json"
+
+_PROTOBUF_SCHEMA = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
 type _Body = Mapping[str, Any] | None
 
 _KEPT_CONNECTIONS = 16
@@ -120,7 +122,13 @@ class KubernetesApi:
         raise ApiUnavailableError("; ".join(sorted(reasons)))
 
     def request_to(
-        self, server: str, method: str, path: str, body: _Body = None, content_type: str = _JSON
+        self,
+        server: str,
+        method: str,
+        path: str,
+        body: _Body = None,
+        content_type: str = _JSON,
+        accept: str = _JSON,
     ) -> tuple[int, bytes]:
         """Send a request to one server, and return the status and body."""
         if time.monotonic() - self._asked_at > _MAX_IDLE:
@@ -135,7 +143,7 @@ class KubernetesApi:
             method,
             f"{server}{path}",
             body=None if body is None else json.dumps(body),
-            headers={"Accept": _JSON, "Accept-Encoding": "gzip", "Content-Type": content_type},
+            headers={"Accept": accept, "Accept-Encoding": "gzip", "Content-Type": content_type},
             timeout=self._timeout,
             retries=False,
         )
@@ -171,6 +179,14 @@ class KubernetesApi:
         checks = [line for line in body.decode(errors="replace").splitlines() if "[-]" in line]
         failed = [check.removeprefix("[-]").split(" ")[0] for check in checks]
         return failed_request(f"HTTP {status} {listed(failed, 3, ' and ')}".strip())
+
+    def no_schema_reason(self, server: str) -> str | None:
+        """Make a server build its OpenAPI schema. Return None once it has, or else the reason."""
+        try:
+            self.request_to(server, "HEAD", "/openapi/v2", accept=_PROTOBUF_SCHEMA)
+        except (OSError, HTTPError) as error:
+            return failed_request(_reason(error))
+        return None
 
     def call(
         self, method: str, path: str, body: _Body = None, content_type: str = _JSON

@@ -76,6 +76,10 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
         _wait_for_any(api, api.servers[:1], props, fix=partial(_way_out, props))
         if props.restore_from:
             delete_stale_objects(api, props)
+        # A server builds the schema at the first request. While a new cluster starts, that can take
+        # longer than the single attempt of 32 seconds that Pulumi's Kubernetes provider makes.
+        no_schema = partial(api.no_schema_reason, api.servers[0])
+        wait_for("the schema of the Kubernetes API", props.urn, API_TIMEOUT, no_schema)
         return replace(props, serving=api.servers[0])
 
     def update(self, olds: ApiGateProps, news: ApiGateProps) -> ApiGateProps:

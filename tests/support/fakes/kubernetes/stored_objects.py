@@ -118,10 +118,18 @@ class StoredObjects:
         self.objects[path] = {"spec": {}, "status": pods, **manifest}
 
     def _answer(
-        self, server: str, method: str, url: str, body: Any = None, content_type: str = ""
+        self,
+        server: str,
+        method: str,
+        url: str,
+        body: Any = None,
+        content_type: str = "",
+        accept: str = "",
     ) -> tuple[int, bytes]:
         if server in self.unreachable:
             raise TimeoutError("timed out")
+        if (method, url) == ("HEAD", "/openapi/v2"):
+            return 200, b""
         path, _, query = url.partition("?")
         parameters = dict(parse_qsl(query, keep_blank_values=True))
         if unknown := parameters.keys() - _PARAMETERS.get(method, set()):

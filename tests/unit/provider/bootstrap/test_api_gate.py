@@ -1,5 +1,6 @@
 """The API gate: passed once, and once more after a restore."""
 
+import time
 from typing import Any
 
 import pytest
@@ -26,6 +27,7 @@ SECOND = "https://192.0.2.2:6443"
 class _Api(KubernetesApi):
     queried_servers: list[str]
     down: set[str] | None = None
+    schema_built_at = 0.0
 
     def __init__(self, _kubeconfig: str, _timeout: float = 10) -> None:
         self.servers = [FIRST, SECOND]
@@ -35,6 +37,11 @@ class _Api(KubernetesApi):
         if self.down is not None:
             return "timed out" if server in self.down else None
         return "etcd" if len(self.queried_servers) == 1 else None
+
+    def request_to(self, server, method, path, *arguments, **options):
+        if path == "/openapi/v2" and time.monotonic() < self.schema_built_at:
+            raise TimeoutError("timed out")
+        return super().request_to(server, method, path, *arguments, **options)
 
 
 @pytest.fixture
@@ -63,6 +70,14 @@ def test_the_gate_opens_when_the_first_server_is_ready(queried_servers: list[str
     DictLifeCycle(ApiGateLifeCycle()).create(_props())
 
     assert queried_servers == ["https://192.0.2.1:6443"] * 2
+
+
+def test_the_gate_waits_until_a_busy_server_has_built_its_schema(queried_servers, monkeypatch):
+    monkeypatch.setattr(_Api, "schema_built_at", time.monotonic() + 60)
+
+    DictLifeCycle(ApiGateLifeCycle()).create(_props())
+
+    assert time.monotonic() >= _Api.schema_built_at
 
 
 def test_after_a_restore_the_api_is_waited_for_again(queried_servers: list[str]) -> None:
