@@ -130,7 +130,7 @@ def test_the_preview_of_recover_finds_the_new_objects(
 
     unmade, _ = recover._unmade(PulumiCli(stack.name))
 
-    assert {"aim-cp-2-ipv4", "aim-api"} <= {resource["inputs"].get("name") for resource in unmade}
+    assert {"aim-cp-2-ipv4", "aim-api"} <= {resource.inputs.get("name") for resource in unmade}
 
 
 @pytest.mark.parametrize("command", DESTROYS if SOAK else DESTROYS[:1])
