@@ -1,5 +1,6 @@
 """Compares the time and memory of Oxide's own work at the usual size and at ten times that."""
 
+import gc
 import time
 import tracemalloc
 from collections.abc import Callable, Mapping
@@ -29,6 +30,8 @@ _SETUPS: Mapping[str, Setup] = {
 
 
 def measure(_directory: Path) -> str:
+    # As in the plugin and the command.
+    gc.set_threshold(200_000)
     lines = [_comparison(name, setup) for name, setup in _SETUPS.items()]
     return "\n".join([f"{FACTOR} times the size may cost {LIMIT:g} times as much", *lines])
 
