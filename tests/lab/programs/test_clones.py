@@ -42,6 +42,7 @@ def _state(cluster: str) -> str:
             "custom": True,
             "id": "prod",
             "provider": f"{provider}::1",
+            "inputs": {"cluster_name": "prod"},
             "outputs": {"cluster_name": "prod", "uid": cluster},
         },
     ]
