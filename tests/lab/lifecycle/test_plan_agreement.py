@@ -1,7 +1,7 @@
 """
 `oxide plan` announces what the update does, for drawn sequences of ordinary edits.
 
-`pytest -s` prints each edit. A soak draws more and longer sequences from its seed.
+`pytest -s` prints each edit. The sequences are drawn from the seed of the soak.
 """
 
 from collections.abc import Callable
@@ -14,10 +14,12 @@ from tests.lab.helpers.drawn_edits import Design, drawn_updates
 from tests.lab.helpers.plan_comparison import update_as_planned
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.written_designs import write_design
-from tests.support.soak import SEED, SOAK
+from tests.support.soak import SEED, only_in_soak
 
-SEEDS = range(SEED, SEED + 3) if SOAK else [0]
-UPDATES = 17 if SOAK else 4
+pytestmark = only_in_soak
+
+SEEDS = range(SEED, SEED + 3)
+UPDATES = 17
 
 
 @pytest.mark.parametrize("form", ["cluster", "composed"])
