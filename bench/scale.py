@@ -1,10 +1,11 @@
 """Compares the time and memory of Oxide's own work at the usual size and at ten times that."""
 
-import gc
 import time
 import tracemalloc
 from collections.abc import Callable, Mapping
 from pathlib import Path
+
+from oxide_components.common.process.garbage import raise_collection_threshold
 
 from . import scale_scheduling, scale_storage, scale_volumes
 
@@ -31,7 +32,7 @@ _SETUPS: Mapping[str, Setup] = {
 
 def measure(_directory: Path) -> str:
     # As in the plugin and the command.
-    gc.set_threshold(200_000)
+    raise_collection_threshold()
     lines = [_comparison(name, setup) for name, setup in _SETUPS.items()]
     return "\n".join([f"{FACTOR} times the size may cost {LIMIT:g} times as much", *lines])
 

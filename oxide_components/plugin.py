@@ -7,15 +7,11 @@ The Pulumi engine starts this process in every run. The program only declares re
 
 # ruff: noqa: E402  the imports have to follow the settings of the process
 
-import gc
-
+from oxide_components.common.process.garbage import raise_collection_threshold
 from oxide_components.common.process.grpc_forks import disable_fork_handlers
 
 disable_fork_handlers()
-
-# Collect garbage less often. The plugin spends most of its time importing modules, and with the
-# default threshold, garbage collection takes a tenth of that time.
-gc.set_threshold(200_000)
+raise_collection_threshold()
 
 import argparse
 import asyncio

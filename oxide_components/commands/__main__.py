@@ -14,6 +14,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 
+from oxide_components.common.process.garbage import raise_collection_threshold
 from oxide_components.errors import OxideError
 
 from .command_line import parse
@@ -98,7 +99,6 @@ def _write(text: str) -> None:
 
 
 if __name__ == "__main__":
-    # A command is short, and mostly imports modules, which leave no garbage.
-    gc.set_threshold(200_000)
+    raise_collection_threshold()
     atexit.register(gc.freeze)
     sys.exit(main())

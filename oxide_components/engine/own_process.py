@@ -14,6 +14,8 @@ from typing import Final, NoReturn
 
 import pulumi
 
+from oxide_components.common.process.garbage import raise_collection_threshold
+
 SHOWN: Final = 32
 """The exit code that tells Pulumi's Python host that the error has already been shown."""
 
@@ -37,7 +39,7 @@ def exit_on_interrupt() -> None:
 def collect_garbage_rarely() -> None:
     """Skip most garbage collections, which take a tenth of a short run and free little memory."""
     if owns_process():
-        gc.set_threshold(200_000)
+        raise_collection_threshold()
         # Pulumi waits for the process to exit, so skip the last collection too.
         atexit.register(gc.freeze)
 

@@ -37,7 +37,6 @@ delay a preview while the cluster is down.
 MERGE_PATCH = "application/merge-patch+json"
 _LEASE_NAMESPACE = "kube-node-lease"
 _JSON = "application/json"
-
 _PROTOBUF_SCHEMA = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
 type _Body = Mapping[str, Any] | None
 
