@@ -129,5 +129,5 @@ if not TYPE_CHECKING:
     def __getattr__(name: str) -> NoReturn:
         message = f"module {__name__!r} has no attribute {name!r}"
         if name.endswith("Args"):
-            message += f". A component takes a dictionary, such as ControlPlaneSpec. {_MIGRATION}"
+            message += f". A component takes keywords, which ControlPlaneSpec lists, for example. {_MIGRATION}"
         raise AttributeError(message)

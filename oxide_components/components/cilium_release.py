@@ -7,7 +7,7 @@ point Cilium at KubePrism, the API server proxy that Talos runs on each node.
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Self
+from typing import Any, Self, Unpack
 
 import pulumi
 import pulumi_kubernetes as kubernetes
@@ -35,7 +35,7 @@ from oxide_components.settings.safe_defaults import with_node_defaults
 from .addons.helm_release import helm_release
 from .addons.lost_changes import restore_count
 from .addons.objects import named, options_after
-from .arguments.given import given_arguments
+from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import CiliumReleaseSettings
 from .assembly.composition import compose
 from .assembly.context import Assembly
@@ -55,11 +55,17 @@ class CiliumReleaseSpec(CiliumReleaseSettings):
     """The control plane of the cluster. Its `WorkerPool`s must already be declared."""
 
 
+class _Keywords(CiliumReleaseSettings, total=False):
+    """None is required, because `args` can take their place."""
+
+    control_plane: ControlPlane
+
+
 class CiliumRelease(pulumi.ComponentResource):
     """
     Cilium's Helm release, and a network policy that blocks pods from Hetzner's metadata service.
 
-        CiliumRelease("cilium", {"control_plane": plane, "hubble": "ui"})
+        CiliumRelease("cilium", control_plane=plane, hubble="ui")
 
     Declare it last: its constructor completes the cluster, by validating the arguments of all
     components and declaring their children and its own.
@@ -72,11 +78,15 @@ class CiliumRelease(pulumi.ComponentResource):
 
     @without_stack_traces
     def __init__(
-        self, name: str, args: CiliumReleaseSpec, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        args: CiliumReleaseSpec = NO_ARGS,
+        opts: pulumi.ResourceOptions | None = None,
+        **keywords: Unpack[_Keywords],
     ) -> None:
         load_provider_modules()
         title = f"CiliumRelease {name}"
-        spec = given_arguments(title, args)
+        spec = given_arguments(title, args, keywords)
         if "control_plane" not in spec:
             fix = f"pass the cluster's ControlPlane. {MIGRATION}"
             problem = Problem("control_plane", "the argument", "is missing", fix)

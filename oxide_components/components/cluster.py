@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Unpack
 
 import pulumi
 
@@ -19,6 +19,7 @@ from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
+from .arguments.given import NO_ARGS, given_arguments, refuse_keywords
 from .arguments.typed_arguments import ClusterDict
 from .assembly.context import Assembly
 from .assembly.resource_args import talos_problems
@@ -33,14 +34,12 @@ from .network import Network
 from .talos_secrets import TalosSecrets
 from .worker_pool import WorkerPool
 
-_DEFAULTS: Final[ClusterDict] = {}
-
 
 class Cluster(pulumi.ComponentResource):
     """
     A whole Talos Kubernetes cluster on Hetzner Cloud.
 
-        cluster = Cluster("prod", {"pod_cidr": "10.0.128.0/17"})
+        cluster = Cluster("prod", pod_cidr="10.0.128.0/17")
 
     The arguments are the stack settings in snake_case, and all of them have defaults. Set
     `pod_cidr` before you create the cluster. By default, it has room for only 32 nodes.
@@ -75,8 +74,9 @@ class Cluster(pulumi.ComponentResource):
     def __init__(
         self,
         name: str,
-        args: ClusterDict = _DEFAULTS,
+        args: ClusterDict = NO_ARGS,
         opts: pulumi.ResourceOptions | None = None,
+        **keywords: Unpack[ClusterDict],
     ) -> None:
         """
         Declare the cluster. Raises one `pulumi.RunError` that lists all invalid arguments, if there
@@ -86,7 +86,7 @@ class Cluster(pulumi.ComponentResource):
         can also be the result of `load_config`.
         """
         account = account_of(opts)
-        config = _validated(name, args or {}, account)
+        config = _validated(name, args, keywords, account)
         own_opts = with_own_provider(
             name, opts, account=account, protected=config.deletion_protection, form=config.form
         )
@@ -131,12 +131,15 @@ class Cluster(pulumi.ComponentResource):
 
 
 def _validated(
-    name: str, args: Mapping[str, Any] | ClusterConfig, account: Account
+    name: str, args: object, keywords: Mapping[str, Any], account: Account
 ) -> ClusterConfig:
+    title = f"Cluster {name}"
     if isinstance(args, ClusterConfig):
+        refuse_keywords(title, keywords, "pass them as load_config(overrides={...})")
         # The result of `load_config` refuses to be copied with other values.
         return ClusterConfig(**vars(args))
-    return with_run_error(ClusterConfig.of)(name, args, None, account, talos_check=talos_problems)
+    given = given_arguments(title, args, keywords)
+    return with_run_error(ClusterConfig.of)(name, given, None, account, talos_check=talos_problems)
 
 
 def _assembly(config: ClusterConfig, account: Account, scope: Scope, depends_on: Any) -> Assembly:

@@ -9,7 +9,7 @@ config from `TalosSecrets`, and passes it to a Hetzner server as `user_data` (`s
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
-from typing import Any, NotRequired
+from typing import Any, Unpack
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -37,7 +37,7 @@ from oxide_components.provider.nodes.running_kubernetes import RunningKubernetes
 
 from .api_access import ApiAccess
 from .applications import Applications
-from .arguments.given import given_arguments
+from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import ControlPlaneSettings
 from .arguments.typed_arguments import ApiDict, TalosDict
 from .base.part import Part
@@ -58,39 +58,40 @@ from .servers.workers import planned_workers, pool_taints
 from .talos_secrets import TalosSecrets
 
 
-class ControlPlaneSpec(ControlPlaneSettings):
-    """The arguments of a `ControlPlane`. These include the cluster-wide settings."""
-
+class _OptionalArguments(ControlPlaneSettings, total=False):
     network: Network
     """The cluster's network."""
     image: Image
     """The Talos version and image of all nodes."""
-    secrets: TalosSecrets
-    """The cluster's CAs and tokens."""
-    firewall: NotRequired[Firewall]
+    firewall: Firewall | None
     """
     The cluster's firewalls. Required unless `public_nodes` of the `Network` is `none`. Default:
     none.
     """
-    talos: NotRequired[TalosDict]
+    talos: TalosDict
     """This component's settings under `talos`, nested as in `Cluster`. Default: none."""
-    api: NotRequired[ApiDict]
+    api: ApiDict
     """This component's settings under `api`, nested as in `Cluster`. Default: none."""
+
+
+class ControlPlaneSpec(_OptionalArguments):
+    """The arguments of a `ControlPlane`. These include the cluster-wide settings."""
+
+    secrets: TalosSecrets
+    """The cluster's CAs and tokens."""
+
+
+class _Keywords(_OptionalArguments, total=False):
+    """None is required, because `args` can take their place."""
+
+    secrets: TalosSecrets
 
 
 class ControlPlane(Part):
     """
     A cluster's control plane nodes, etcd bootstrap and credentials.
 
-        plane = ControlPlane(
-            "cp",
-            {
-                "network": network,
-                "firewall": firewall,
-                "image": image,
-                "secrets": secrets,
-            },
-        )
+        plane = ControlPlane("cp", secrets=secrets, firewall=firewall, count=3)
 
     Its children are declared when `CiliumRelease` completes the cluster.
 
@@ -151,11 +152,12 @@ class ControlPlane(Part):
     def __init__(
         self,
         name: str,
-        args: ControlPlaneSpec,
+        args: ControlPlaneSpec = NO_ARGS,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
         after: Sequence[pulumi.Resource] = (),
+        **keywords: Unpack[_Keywords],
     ) -> None:
         """
         Args:
@@ -164,7 +166,7 @@ class ControlPlane(Part):
             after: Resources that are created before the first server, and deleted after the last
                 server.
         """
-        spec = given_arguments(f"ControlPlane {name}", args, standalone_key="cluster")
+        spec = given_arguments(f"ControlPlane {name}", args, keywords, standalone_key="cluster")
         self._is_protected = protect
         self._after = list(after)
         self.pools: list[Part] = []
@@ -183,7 +185,7 @@ class ControlPlane(Part):
         if self._applications is None:
             raise pulumi.RunError(
                 f"{self.title}: `kubernetes_options` is not available yet; read it after you "
-                'declare CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
+                'declare CiliumRelease("cilium", control_plane=<the ControlPlane>)'
             )
         return self._applications.options()
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Final
+from typing import Unpack
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -17,19 +17,17 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import input_of
 from oxide_components.settings.schema.settings import ExtraRule, Role
 
-from .arguments.given import given_arguments
+from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import FirewallSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
-
-_DEFAULTS: Final[FirewallSpec] = {}
 
 
 class Firewall(Part):
     """
     One Hetzner firewall for the control planes and one for the workers.
 
-        firewall = Firewall("firewall", {"admin_cidrs": ["203.0.113.7/32"]})
+        firewall = Firewall("firewall", admin_cidrs=["203.0.113.7/32"])
 
     Its children are declared when `CiliumRelease` completes the cluster.
 
@@ -47,10 +45,11 @@ class Firewall(Part):
     def __init__(
         self,
         name: str,
-        args: FirewallSpec = _DEFAULTS,
+        args: FirewallSpec = NO_ARGS,
         opts: pulumi.ResourceOptions | None = None,
+        **keywords: Unpack[FirewallSpec],
     ) -> None:
-        spec = given_arguments(f"Firewall {name}", args, standalone_key="cluster_name")
+        spec = given_arguments(f"Firewall {name}", args, keywords, standalone_key="cluster_name")
         super().__init__(name, opts, spec)
 
     def declare(

@@ -1,6 +1,6 @@
 """Declares the private network of a cluster, with a subnet for each role."""
 
-from typing import Final, cast
+from typing import Unpack, cast
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -10,19 +10,17 @@ from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import input_of
 
-from .arguments.given import given_arguments
+from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import NetworkSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
-
-_DEFAULTS: Final[NetworkSpec] = {}
 
 
 class Network(Part):
     """
     A Hetzner network with one subnet for the control planes and one for the workers.
 
-        network = Network("network", {"pod_cidr": "10.0.128.0/17"})
+        network = Network("network", pod_cidr="10.0.128.0/17")
 
     `pod_cidr` cannot change later, and its default has room for only 32 nodes.
     """
@@ -42,10 +40,11 @@ class Network(Part):
     def __init__(
         self,
         name: str,
-        args: NetworkSpec = _DEFAULTS,
+        args: NetworkSpec = NO_ARGS,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
+        **keywords: Unpack[NetworkSpec],
     ) -> None:
         """
         Args:
@@ -53,7 +52,7 @@ class Network(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        spec = given_arguments(f"Network {name}", args, standalone_key="network_zone")
+        spec = given_arguments(f"Network {name}", args, keywords, standalone_key="network_zone")
         super().__init__(name, opts, spec)
 
     def declare(self, config: ClusterConfig) -> None:

@@ -6,7 +6,7 @@ Generates a cluster's CAs, tokens and client credentials with the Talos provider
 passes to Hetzner as `user_data`.
 """
 
-from typing import Final, cast
+from typing import Unpack, cast
 
 import pulumi
 import pulumiverse_talos as talos
@@ -17,13 +17,11 @@ from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.cluster_config import ClusterConfig
 
-from .arguments.given import given_arguments
+from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import TalosSecretsSpec
 from .base.part import Part
 from .guards.new_secrets import unless_running
 from .machine_config.provider_functions import ClientConfiguration, MachineSecrets
-
-_DEFAULTS: Final[TalosSecretsSpec] = {}
 
 
 class TalosSecrets(Part):
@@ -50,10 +48,11 @@ class TalosSecrets(Part):
     def __init__(
         self,
         name: str,
-        args: TalosSecretsSpec = _DEFAULTS,
+        args: TalosSecretsSpec = NO_ARGS,
         opts: pulumi.ResourceOptions | None = None,
         *,
         protect: bool = False,
+        **keywords: Unpack[TalosSecretsSpec],
     ) -> None:
         """
         Args:
@@ -61,7 +60,9 @@ class TalosSecrets(Part):
                 `deletion_protection` also enables this protection.
         """
         self._is_protected = protect
-        spec = given_arguments(f"TalosSecrets {name}", args, standalone_key="config_contract")
+        spec = given_arguments(
+            f"TalosSecrets {name}", args, keywords, standalone_key="config_contract"
+        )
         super().__init__(name, opts, spec)
 
     def declare(self, config: ClusterConfig, contract: pulumi.Input[str]) -> pulumi.CustomResource:

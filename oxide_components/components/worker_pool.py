@@ -7,19 +7,19 @@ and resets a worker before Pulumi deletes its server (`provider/nodes/roster`).
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, Unpack
 
 import pulumi
 
 from oxide_components.cluster.hetzner.custom_labels import with_custom
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts import naming
-from oxide_components.engine.argument_keys import require_mapping
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.dependencies import waits_for
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.outputs import hetzner_labels
 
+from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import WorkerPoolSettings
 from .base.operations import providers_of
 from .base.part import Part
@@ -58,8 +58,8 @@ class WorkerPool(Part):
     """
     A group of workers with the same server type, labels and config patches.
 
-        WorkerPool("worker", {"control_plane": plane, "count": 2})
-        WorkerPool("batch", {"join": cluster.join, "count": 2})
+        WorkerPool("worker", control_plane=plane, count=2)
+        WorkerPool("batch", join=cluster.join, count=2)
 
     Its children are declared when `CiliumRelease` completes the cluster, or at once with `join`.
 
@@ -77,15 +77,24 @@ class WorkerPool(Part):
 
     @without_stack_traces
     def __init__(
-        self, name: str, args: WorkerPoolSpec, opts: pulumi.ResourceOptions | None = None
+        self,
+        resource_name: str | None = None,
+        /,
+        args: WorkerPoolSpec = NO_ARGS,
+        opts: pulumi.ResourceOptions | None = None,
+        **keywords: Unpack[WorkerPoolSpec],
     ) -> None:
-        require_mapping(f"WorkerPool {name}", args)
-        if "control_plane" in args:
-            plane = open_control_plane(f"WorkerPool {name}", args)
-            super().__init__(name, pulumi.ResourceOptions.merge(providers_of(plane), opts), args)
+        """`name=` names the pool if the component's name comes first, and else the component."""
+        name = resource_name or keywords.pop("name", None)
+        if not name:
+            raise pulumi.RunError('WorkerPool: pass a name first, as in WorkerPool("worker", ...)')
+        spec = given_arguments(f"WorkerPool {name}", args, keywords)
+        if "control_plane" in spec:
+            plane = open_control_plane(f"WorkerPool {name}", spec)
+            super().__init__(name, pulumi.ResourceOptions.merge(providers_of(plane), opts), spec)
             plane.pools.append(self)
         else:
-            plan = with_run_error(planned_pool)(name, args)
+            plan = with_run_error(planned_pool)(name, spec)
             self._register(name, pool_options(name, plan, opts))
             declare_pool(self, plan, self.declare)
 

@@ -1,23 +1,9 @@
-"""
-Reports unknown keys in the `args` dictionary of a component. Python does not check the
-keys of a TypedDict at run time.
-"""
+"""Reports unknown arguments of a component. Python does not check a TypedDict at run time."""
 
 import difflib
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
-import pulumi
-
 from oxide_components.errors import Problem
-
-
-def require_mapping(title: str, args: object) -> None:
-    """Raise RunError if `args` is not a dictionary, as when `opts` is passed in its place."""
-    if not isinstance(args, Mapping):
-        raise pulumi.RunError(
-            f"{title}: `args` has the type {type(args).__name__}; pass a dictionary of arguments, "
-            "and then the resource options"
-        )
 
 
 def unknown_arguments(

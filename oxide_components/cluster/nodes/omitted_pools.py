@@ -56,7 +56,7 @@ def omission_error(pool: str) -> str:
         "`pulumi preview` then prints.\n"
         "  To remove the pool, which drains and erases its nodes:\n"
         "    1. Declare it there with only these arguments, where `plane` is your ControlPlane: "
-        f'`oxide.WorkerPool("{pool}", {{"control_plane": plane, "count": 0}})`\n'
+        f'`oxide.WorkerPool("{pool}", control_plane=plane, count=0)`\n'
         "    2. Run `pulumi up`, without --target or --exclude.\n"
         "    3. Delete that line, and run `pulumi up` again."
     )

@@ -138,7 +138,7 @@ class Part(pulumi.ComponentResource):
                 f"{self.title} is not part of a complete cluster, so its resources cannot be "
                 "declared. Pass the Network, Firewall, Image and TalosSecrets to a ControlPlane. "
                 "Then declare the WorkerPools. Finally, complete the cluster with "
-                'CiliumRelease("cilium", {"control_plane": <the ControlPlane>})'
+                'CiliumRelease("cilium", control_plane=<the ControlPlane>)'
             )
         return self.identity
 
