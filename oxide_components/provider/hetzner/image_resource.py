@@ -82,7 +82,9 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
         """Build the snapshot, or adopt it if a killed run has already built it."""
-        return _finished(props, talos_snapshot(props, props.location), None)
+        image_id = talos_snapshot(props, props.location)
+        Handovers.of(props).record_new_image(props.architecture)
+        return _finished(props, image_id, None)
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """
@@ -110,7 +112,9 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
         return replace(props, image_id=None) if props.is_lost else props
 
     def delete(self, props: TalosImageProps) -> None:
-        """Delete the snapshot."""
+        """Delete the snapshot, unless the resource has only got a new URN."""
+        if Handovers.of(props).has_new_image(props.architecture):
+            return
         remove_snapshots(
             props.run.account, props.cluster_name, props.architecture, uid=props.uid, urn=props.urn
         )

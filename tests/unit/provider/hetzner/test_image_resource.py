@@ -25,13 +25,14 @@ from requests.adapters import HTTPAdapter
 from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running, send_request
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.clients.hetzner.api import client
 from oxide_components.clients.hetzner.client import hetzner_client
 from oxide_components.cluster.hetzner import image_builder, temporary_servers
 from oxide_components.cluster.hetzner.image_builder import TalosSource
 from oxide_components.common.process import progress
 from oxide_components.errors import OxideError
-from oxide_components.provider.hetzner.image_resource import TalosImage
-from tests.support.fakes.pulumi.dict_life_cycle import this_run
+from oxide_components.provider.hetzner.image_resource import TalosImage, TalosImageLifeCycle
+from tests.support.fakes.pulumi.dict_life_cycle import DictLifeCycle, this_run
 from tests.support.fakes.pulumi.engine import Engine, FailedError
 
 SOURCE: dict[str, Any] = {
@@ -68,6 +69,21 @@ def test_a_finished_snapshot_of_an_earlier_run_is_used(snapshot: int) -> None:
     engine.up(WANTED)
 
     assert engine.outputs["image_id"] == str(snapshot)
+
+
+@pytest.mark.parametrize("is_adopted", [True, False])
+def test_a_snapshot_is_deleted_unless_a_new_resource_has_adopted_it(
+    snapshot: int, is_adopted: bool
+) -> None:
+    """A new parent of the `Image` creates one resource and deletes another, in the same run."""
+    life_cycle = DictLifeCycle(TalosImageLifeCycle())
+    if is_adopted:
+        life_cycle.create(WANTED)
+
+    life_cycle.delete("x86", {**WANTED, "image_id": str(snapshot)})
+
+    images = client(this_run().account).images.get_all(type=["snapshot"])
+    assert (snapshot in [image.id for image in images]) == is_adopted
 
 
 def test_a_snapshot_that_hetzner_is_still_copying_is_not_used(
