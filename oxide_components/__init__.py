@@ -6,26 +6,20 @@ Create a cluster with one component:
     import pulumi
     import oxide_components as oxide
 
-    cluster = oxide.Cluster("prod", {"workers": 3, "pod_cidr": "10.0.128.0/17"})
+    cluster = oxide.Cluster("prod", workers=3, pod_cidr="10.0.128.0/17")
     pulumi.export("prod", cluster.outputs)
 
 Or build the same cluster from separate components:
 
-    plane = oxide.ControlPlane(
-        "cp",
-        {
-            "network": oxide.Network("network", {"pod_cidr": "10.0.128.0/17"}),
-            "firewall": oxide.Firewall("firewall"),
-            "image": oxide.Image("image"),
-            "secrets": oxide.TalosSecrets("secrets"),
-            "cluster_name": "prod",
-        },
-    )
-    oxide.WorkerPool("worker", {"control_plane": plane, "count": 3})
-    oxide.CiliumRelease("cilium", {"control_plane": plane})
+    secrets = oxide.TalosSecrets("secrets")
+    firewall = oxide.Firewall("firewall")
+    network = oxide.Network("network", pod_cidr="10.0.128.0/17")
+    plane = oxide.ControlPlane("cp", secrets=secrets, firewall=firewall, network=network)
+    oxide.WorkerPool("worker", control_plane=plane, count=3)
+    oxide.CiliumRelease("cilium", control_plane=plane)
     pulumi.export("prod", plane.outputs)
 
-Set `pod_cidr` before you create the cluster. By default, it has room for only 32 nodes.
+Set `pod_cidr` before you create the cluster. It limits the number of nodes.
 """
 
 # The imports are lazy because Pulumi starts Oxide's provider plugin, a module of this package, in

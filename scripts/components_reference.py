@@ -34,8 +34,8 @@ _HEAD = """\
 
 # Component reference
 
-Call each [component](components.md) as `Component(name, args, opts)`. Use its `...Spec` type for `args`,
-or `ClusterDict` for `Cluster`. You can omit `args` if none of them is required. `None` selects a default.
+Call each [component](components.md) as `Component(name, argument=value, opts=options)`. In place of the keywords,
+you can pass one dictionary as `args`, whose type is `...Spec`, or `ClusterDict` for `Cluster`. `None` selects a default.
 Only arguments of type `Input[...]` accept
 [an Output](components.md#pass-outputs-as-arguments). Most arguments link to their setting, which
 has the details and the effect of a later change."""
@@ -164,7 +164,7 @@ def reference() -> str:
             blocks += [f"### {kind.__name__}", *_arguments(component, kind)]
         if not argument_types(component):
             blocks.append(textwrap.fill(_SETTINGS.format(inputs=_settings_with_outputs()), 100))
-        blocks.append(_inputs("Keyword argument", list(keyword_arguments(component))))
+        blocks.append(_inputs("Keyword, also beside `args`", list(keyword_arguments(component))))
         blocks.append(_results("Output", outputs(component)))
     blocks.append("## Types")
     for kind in other_types():

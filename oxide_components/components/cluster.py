@@ -42,7 +42,7 @@ class Cluster(pulumi.ComponentResource):
         cluster = Cluster("prod", pod_cidr="10.0.128.0/17")
 
     The arguments are the stack settings in snake_case, and all of them have defaults. Set
-    `pod_cidr` before you create the cluster. By default, it has room for only 32 nodes.
+    `pod_cidr` before you create the cluster. It limits the number of nodes.
     """
 
     endpoint: pulumi.Output[str]

@@ -59,10 +59,12 @@ from .talos_secrets import TalosSecrets
 
 
 class _OptionalArguments(ControlPlaneSettings, total=False):
-    network: Network
-    """The cluster's network."""
-    image: Image
-    """The Talos version and image of all nodes."""
+    network: Network | None
+    """The cluster's network. Default: a `Network` without arguments."""
+    image: Image | None
+    """The Talos version and image of all nodes. Default: an `Image` with only `talos_version`."""
+    talos_version: str | None
+    """Only without `image`: the Talos version of all nodes. Default: that of an `Image`."""
     firewall: Firewall | None
     """
     The cluster's firewalls. Required unless `public_nodes` of the `Network` is `none`. Default:
@@ -98,7 +100,7 @@ class ControlPlane(Part):
     A new version, config patch or server type is applied in place, to one node at a time.
     """
 
-    _type_token = naming.TYPE_CONTROL_PLANE
+    type_token = naming.TYPE_CONTROL_PLANE
     order_error: pulumi.RunError | None = None
     _after: Sequence[pulumi.Resource] = ()
     _applications: Applications | None = None

@@ -34,7 +34,7 @@ class Firewall(Part):
     Hetzner firewalls do not filter the private network.
     """
 
-    _type_token = naming.TYPE_FIREWALL
+    type_token = naming.TYPE_FIREWALL
 
     control_plane_id: pulumi.Output[int]
     """ID of the control planes' firewall."""

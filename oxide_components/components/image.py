@@ -4,6 +4,7 @@ from typing import Unpack
 
 import pulumi
 
+from oxide_components.common.facts import naming
 from oxide_components.components.servers.image_selection import Images
 from oxide_components.engine.stack_traces import without_stack_traces
 
@@ -22,7 +23,7 @@ class Image(Part):
     or the extensions, it upgrades the existing nodes in place.
     """
 
-    _type_token = "oxide:index:Image"
+    type_token = naming.TYPE_IMAGE
 
     ids: pulumi.Output[Images]
     """IDs of the Hetzner snapshots by architecture: `x86` or `arm`."""

@@ -22,10 +22,10 @@ class Network(Part):
 
         network = Network("network", pod_cidr="10.0.128.0/17")
 
-    `pod_cidr` cannot change later, and its default has room for only 32 nodes.
+    `pod_cidr` cannot change later, and limits the number of nodes.
     """
 
-    _type_token = naming.TYPE_NETWORK
+    type_token = naming.TYPE_NETWORK
 
     network_id: pulumi.Output[int]
     """ID of the network."""

@@ -37,7 +37,7 @@ class TalosSecrets(Part):
     `oxide secrets`.
     """
 
-    _type_token = naming.TYPE_TALOS_SECRETS
+    type_token = naming.TYPE_TALOS_SECRETS
 
     machine_secrets: pulumi.Output[MachineSecrets]
     """The secrets from which machine configs are generated (secret)."""

@@ -68,7 +68,7 @@ class WorkerPool(Part):
     workers with the highest numbers.
     """
 
-    _type_token = naming.TYPE_WORKER_POOL
+    type_token = naming.TYPE_WORKER_POOL
 
     nodes: list[NodeInfo]
     """The workers, in index order."""

@@ -106,9 +106,16 @@ def _argument(path: str, form: Form, *, is_subject: bool) -> str | None:
     if form != "composed":
         name = path if form == "schema" else snake_case(path)
         return f"Cluster:{name}" if is_subject else name
+    return _component_argument(path, is_subject=is_subject)
+
+
+def _component_argument(path: str, *, is_subject: bool) -> str:
     component, name = "ControlPlane", path
     if path in POOL_ARGUMENTS:
         component, name = "WorkerPool", POOL_ARGUMENTS[path]
+    elif path == "talosVersion":
+        # The `Image` has it, or else the `ControlPlane`.
+        return "talos_version"
     elif path == "workerPools":
         return "WorkerPools"
     elif entry := re.match(r"workerPools(?:\[(\d+)\])?\.?", path):

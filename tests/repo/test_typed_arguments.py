@@ -84,3 +84,37 @@ def test_mypy_reports_misspelled_keys_and_an_output_for_a_plain_argument(
     ]
     # The first calls are correct.
     assert not re.search(r"misspelled.py:[1-8]: error", report), report
+
+
+KEYWORDS = """
+import oxide_components as oxide
+
+secrets, firewall = oxide.TalosSecrets("s"), oxide.Firewall("f", admin_cidrs=["203.0.113.7"])
+plane = oxide.ControlPlane("p", secrets=secrets, firewall=firewall, count=3, talos_version="v1.14.8")
+oxide.WorkerPool("w", control_plane=plane, count=2, name="other")
+oxide.WorkerPool(name="w", args={"control_plane": plane, "count": 2})
+oxide.CiliumRelease("c", control_plane=plane, opts=None)
+oxide.Cluster("c", workers=3, cilium={"hubble": "ui"})
+oxide.Cluster("c", wrokers=3)  # wrong
+oxide.Cluster("c", workers="3")  # wrong
+oxide.Cluster("c", cilium={"huble": "ui"})  # wrong
+oxide.Network("n", cird="10.0.0.0/16")  # wrong
+oxide.Firewall("f", admin_cirds=[])  # wrong
+oxide.Image("i", extentions=[])  # wrong
+oxide.TalosSecrets("s", secret_file="x")  # wrong
+oxide.ControlPlane("p", secrets=firewall)  # wrong
+oxide.ControlPlane("p", {"count": 3})  # wrong
+oxide.WorkerPool("w", control_plane=plane, lables={})  # wrong
+oxide.CiliumRelease("c", control_plane=plane, vaules={})  # wrong
+"""
+
+
+def test_mypy_rejects_exactly_the_wrong_keywords(tmp_path: Path) -> None:
+    program = tmp_path / "keywords.py"
+    program.write_text(KEYWORDS)
+
+    report, _, _ = api.run([str(program)])
+
+    rejected = {int(number) for number in re.findall(r"keywords.py:(\d+): error", report)}
+    lines = enumerate(KEYWORDS.splitlines(), start=1)
+    assert rejected == {number for number, line in lines if line.endswith("# wrong")}, report

@@ -111,6 +111,6 @@ def alias_advice(state: State, old_child: str) -> str:
     urns = (resource.urn for resource in state.resources)
     old = max((urn for urn in urns if named.startswith(f"{urn}-")), key=len, default="<old URN>")
     return (
-        "If you gave the component a new name or parent, revert that, or add this to its resource "
-        f'options: aliases=["{old}"]'
+        "If you added, removed, renamed or moved the component, revert that, or add this to its "
+        f'resource options: aliases=["{old}"]'
     )

@@ -12,6 +12,7 @@ from .hetzner_limits import SERVICE_LABEL
 
 TYPE_CLUSTER: Final = "oxide:index:Cluster"
 TYPE_TALOS_SECRETS: Final = "oxide:index:TalosSecrets"
+TYPE_IMAGE: Final = "oxide:index:Image"
 TYPE_NETWORK: Final = "oxide:index:Network"
 TYPE_FIREWALL: Final = "oxide:index:Firewall"
 TYPE_API_LOAD_BALANCER: Final = "oxide:index:ApiLoadBalancer"

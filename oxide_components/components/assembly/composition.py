@@ -13,7 +13,7 @@ import pulumi
 
 from oxide_components.clients.hetzner.account import account_of
 from oxide_components.cluster.hetzner.ownership import labelled
-from oxide_components.components.base.operations import Operations
+from oxide_components.components.base.operations import Operations, beside
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.worker_pool import WorkerPool, open_control_plane
@@ -23,7 +23,7 @@ from oxide_components.settings.outputs import hetzner_labels
 
 from .context import Assembly
 from .pool_aliases import following
-from .specs import LINKS, Specs
+from .specs import LINKS, OPTIONAL_LINKS, Specs
 
 _names: WeakKeyDictionary[Any, dict[str, str]] = WeakKeyDictionary()
 """
@@ -49,6 +49,12 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     labels = labelled(lambda: cluster.identity.uid, lambda: hetzner_labels(config))
     scope = Operations(plane, with_update_warnings(labels).merge(following(plane.pools))).scope
     links: dict[str, Any] = {key: specs.links.get(key) for key in LINKS}
+    omitted = {key: LINKS[key] for key in OPTIONAL_LINKS if not links[key]}
+    # A program that forgets to pass its `Network` must not get the default's permanent CIDRs.
+    unpassed = [*kind.once_all_attached() for kind in omitted.values()]
+    for key, kind in omitted.items():
+        name = f"{config.cluster_name}-{key}"
+        links[key] = kind.of_cluster(name, beside(plane, kind.type_token, name))
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
     # no component.
     pools = list(zip(cast(list[WorkerPool], plane.pools), config.pools[1:], strict=True))
@@ -59,6 +65,7 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
         **links,
         control_plane=plane,
         pools=pools,
+        depends_on=unpassed or None,
     )
     return cluster
 

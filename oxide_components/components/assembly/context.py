@@ -49,7 +49,7 @@ class Assembly:
     control_plane: ControlPlane
     pools: Sequence[tuple[WorkerPool, WorkerPoolConfig]]
     depends_on: Any = None
-    """The resource option of a `Cluster`."""
+    """What the whole cluster waits for, such as the resource option of a `Cluster`."""
 
     # The results of earlier steps, which `declare_cluster` sets.
     identity: ClusterIdentity = field(init=False)

@@ -23,6 +23,7 @@ from oxide_components.settings.argument_messages import for_program
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.component_arguments import (
     NESTED_GROUPS,
+    Argument,
     argument_at,
     arguments_of,
     is_group,
@@ -44,6 +45,9 @@ The arguments of `ControlPlane` whose values are other components, with the clas
 have.
 """
 
+OPTIONAL_LINKS: Final = ("network", "image")
+"""The components that a `ControlPlane` gets by default."""
+
 
 class Specs:
     """The arguments of one cluster's components, and the problems that they have."""
@@ -58,11 +62,12 @@ class Specs:
 
     def read(self, cilium_spec: Mapping[str, Any]) -> None:
         plane = self._plane
-        self._read("ControlPlane", plane.spec, *LINKS, *NESTED_GROUPS)
+        self._read("ControlPlane", plane.spec, *LINKS, *NESTED_GROUPS, "talos_version")
         for group in NESTED_GROUPS:
             self._read_nested(group, self._plain(plane.title, group, plane.spec.get(group)))
         for key, kind in LINKS.items():
             self._read_link(key, kind)
+        self._read_talos_version()
         self._settings["workerPools"] = [self._read_pool(pool) for pool in plane.pools]
         self._read("CiliumRelease", cilium_spec, "control_plane")
         self._report(plane.title, self._conflicts())
@@ -99,9 +104,32 @@ class Specs:
     def _read(self, component: str, spec: Mapping[str, Any], *links: str) -> None:
         title = self._titles[component]
         known = arguments_of(component)
-        self._report(title, unknown_arguments(spec, [*known, *links], owner_advice()))
+        self._report(title, unknown_arguments(spec, [*known, *links], self._advice()))
         for name in (key for key in spec if key in known):
             self._set(known[name].path, self._plain(title, name, spec[name]))
+
+    def _advice(self) -> dict[str, str]:
+        """Return where to pass each argument, also if the program lacks that component."""
+        advice = owner_advice()
+        for key in OPTIONAL_LINKS:
+            if self._plane.spec.get(key) is None:
+                kind = LINKS[key].__name__
+                for name in arguments_of(kind):
+                    line = f'{key}=oxide.{kind}("{key}", {name}=...)'
+                    advice[name] = f"give the ControlPlane `{line}`"
+        if self._plane.spec.get("image") is None:
+            advice["talos_version"] = "pass it to the ControlPlane"
+        return advice
+
+    def _read_talos_version(self) -> None:
+        plane = self._plane
+        version = plane.spec.get("talos_version")
+        if plane.spec.get("image") is None:
+            self._set("talosVersion", self._plain(plane.title, "talos_version", version))
+        elif version is not None:
+            reason = "cannot be combined with image"
+            problem = Problem("talos_version", "the argument", reason, "pass it to the Image")
+            self._report(plane.title, [problem])
 
     def _read_nested(self, path: str, value: Any) -> None:
         """Read an argument of the `ControlPlane` that is nested like the settings."""
@@ -141,7 +169,7 @@ class Specs:
     def _read_link(self, key: str, kind: type[Part]) -> None:
         part = self._plane.spec.get(key)
         name = kind.__name__
-        if part is None and kind is Firewall:
+        if part is None and kind is not TalosSecrets:
             return
         if not isinstance(part, kind):
             reason = "is missing" if part is None else f"has the type {type(part).__name__}"
@@ -159,7 +187,7 @@ class Specs:
     def _read_pool(self, pool: Part) -> dict[str, Any]:
         spec = pool.spec
         known = [setting.name for setting in settings_of(WorkerPoolConfig)]
-        advice = owner_advice() | ONLY_WITH_JOIN
+        advice = self._advice() | ONLY_WITH_JOIN
         self._report(pool.title, unknown_arguments(spec, [*known, "control_plane"], advice))
         values = {key: self._plain(pool.title, key, spec[key]) for key in spec if key in known}
         return {**values, "name": values.get("name") or pool.pulumi_resource_name}
@@ -197,6 +225,12 @@ class Specs:
             reason = "has no effect, because no node has a public IP address"
             yield Problem("firewall", "the argument", reason, "remove the Firewall")
 
+    def _title_for(self, argument: Argument) -> str:
+        """Return the title of the component that takes an argument, or else its type."""
+        if argument.path == "talosVersion" and "image" not in self.links:
+            return self._plane.title
+        return self._titles.get(argument.component, argument.component)
+
     def _translated(self, problem: Problem) -> Problem | None:
         """
         Reword a validation problem so that it names the component's argument instead of the stack
@@ -222,6 +256,6 @@ class Specs:
             title = next(pools, self._plane).title
             path = "server_type"
         elif (argument := argument_at(path)) and argument.path not in self._nested:
-            title = self._titles.get(argument.component, title)
+            title = self._title_for(argument)
             path = argument.name + path.removeprefix(argument.path)
         return for_program(replace(problem, namespace=title, setting=path), "composed")

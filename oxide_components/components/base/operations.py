@@ -1,6 +1,7 @@
 """The parent of the cluster-wide resources in a cluster that is composed of separate components."""
 
 from copy import copy
+from functools import partial
 from typing import Any
 
 import pulumi
@@ -24,21 +25,33 @@ class Operations(pulumi.ComponentResource):
 
     def __init__(self, plane: Part, opts: pulumi.ResourceOptions | None = None) -> None:
         name = plane.pulumi_resource_name
-        given = plane.options or pulumi.ResourceOptions()
-        aliases = [computed(_own_alias, alias) for alias in given.aliases or ()]
-        own = pulumi.ResourceOptions(parent=given.parent, aliases=aliases)
-        super().__init__(TYPE_OPERATIONS, name, {}, providers_of(plane).merge(own).merge(opts))
+        super().__init__(TYPE_OPERATIONS, name, {}, beside(plane, TYPE_OPERATIONS).merge(opts))
         self.scope = Scope(self, f"{name}-")
         self.register_outputs({})
 
 
-def _own_alias(of_plane: Any) -> Any:
-    """Convert an alias of the `ControlPlane`, an `Alias` or a URN, to one of its `Operations`."""
+def beside(plane: Part, type_token: str, name: str | None = None) -> pulumi.ResourceOptions:
+    """
+    Return the options for a sibling of a `ControlPlane`, which moves with it.
+
+    The sibling has the name of the `ControlPlane`, unless it has a `name` that never changes.
+    """
+    given = plane.options or pulumi.ResourceOptions()
+    own_alias = partial(_sibling_alias, type_token, name)
+    aliases = [computed(own_alias, alias) for alias in given.aliases or ()]
+    return providers_of(plane).merge(pulumi.ResourceOptions(parent=given.parent, aliases=aliases))
+
+
+def _sibling_alias(type_token: str, name: str | None, of_plane: Any) -> Any:
+    """Convert an alias of the `ControlPlane`, an `Alias` or a URN, to one of its sibling."""
     if isinstance(of_plane, str):
-        return of_plane.replace(f"{TYPE_CONTROL_PLANE}::", f"{TYPE_OPERATIONS}::", 1)
+        path, found, old_name = of_plane.partition(f"{TYPE_CONTROL_PLANE}::")
+        return f"{path}{type_token}::{name or old_name}" if found else of_plane
     alias = copy(of_plane)
     if getattr(alias, "type_", None) == TYPE_CONTROL_PLANE:
-        alias.type_ = TYPE_OPERATIONS
+        alias.type_ = type_token
+    if name:
+        alias.name = name
     return alias
 
 

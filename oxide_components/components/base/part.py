@@ -16,6 +16,7 @@ from oxide_components.components.guards.provider_dependencies import watch_provi
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.engine.component import child_options, title_of
 from oxide_components.engine.options import warn_of_ignored_options
+from oxide_components.engine.program_data import program_data
 from oxide_components.engine.program_end import at_program_end
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
 
@@ -28,7 +29,7 @@ _LONGEST_AWAIT = 300.0
 class Part(pulumi.ComponentResource):
     """The base class of components that can be composed into a cluster."""
 
-    _type_token: ClassVar[str]
+    type_token: ClassVar[str]
     _is_protected = False
 
     def __init__(
@@ -48,6 +49,7 @@ class Part(pulumi.ComponentResource):
         self._attached = at_program_end(
             self._require_cluster, or_when=self._is_attached, timeout=_LONGEST_AWAIT
         )
+        program_data("parts").setdefault(type(self), []).append(self)
 
     def _register(self, name: str, opts: pulumi.ResourceOptions | None) -> None:
         """Register the component. A `WorkerPool` with `join` has no spec, and calls only this."""
@@ -56,7 +58,7 @@ class Part(pulumi.ComponentResource):
         self._options = opts
         self._identity: ClusterIdentity | None = None
         self._labels: pulumi.Input[Mapping[str, str]] = {}
-        super().__init__(self._type_token, name, {}, opts)
+        super().__init__(self.type_token, name, {}, opts)
         warn_of_ignored_options(self, opts)
 
     @classmethod
@@ -65,6 +67,12 @@ class Part(pulumi.ComponentResource):
         part = cls.__new__(cls)
         Part.__init__(part, name, opts, spec={})
         return part
+
+    @classmethod
+    def once_all_attached(cls) -> list[pulumi.Output[Any]]:
+        """Return dependencies that fail if a component of this class never gets a cluster."""
+        parts: list[Part] = program_data("parts").get(cls, [])
+        return [part._attached.apply(lambda _: None) for part in parts if not part.identity]
 
     @property
     def spec(self) -> Mapping[str, Any]:
@@ -136,7 +144,7 @@ class Part(pulumi.ComponentResource):
         if self.identity is None:
             raise pulumi.RunError(
                 f"{self.title} is not part of a complete cluster, so its resources cannot be "
-                "declared. Pass the Network, Firewall, Image and TalosSecrets to a ControlPlane. "
+                "declared. Pass each Network, Firewall, Image and TalosSecrets to a ControlPlane. "
                 "Then declare the WorkerPools. Finally, complete the cluster with "
                 'CiliumRelease("cilium", control_plane=<the ControlPlane>)'
             )

@@ -40,7 +40,7 @@ UNCHANGED = (
         (
             "composed",
             "Run `pulumi config set talosVersion v1.14.9`",
-            "Set Image.talos_version to v1.14.9",
+            "Set talos_version to v1.14.9",
         ),
         (
             "schema",

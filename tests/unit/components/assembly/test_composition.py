@@ -126,7 +126,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
             network={"pod_cidr": "pods"},
             firewall={"admin_cidrs": ["0.0.0.0/0"]},
             secrets={"contract": "v1.13"},
-            plane={"count": 2, "talos_version": "v1.14.8", "image": None},
+            plane={"count": 2, "talos_version": "v1.14.8", "image": "talos"},
             pools={"worker": {"cout": 2}, "db": {"count": pulumi.Output.from_input(1)}},
             cilium={"hubble": "all"},
         )
@@ -140,7 +140,7 @@ def test_one_message_names_the_problems_of_all_components() -> None:
         "TalosSecrets c-secrets:contract: the argument does not exist; use .*secrets_file",
         "ControlPlane c-cp:count: 2 is even",
         "ControlPlane c-cp:talos_version: .* pass it to the Image",
-        "ControlPlane c-cp:image: the argument is missing",
+        "ControlPlane c-cp:image: the argument has the type str",
         "WorkerPool c-worker:cout: .* did you mean count",
         "WorkerPool c-db:count: an Output is not supported here",
         "CiliumRelease c-cilium:hubble: all ",

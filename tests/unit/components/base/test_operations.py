@@ -14,7 +14,7 @@ OLD = "urn:pulumi:test::oxide::own:index:Platform$oxide:index:{}::old"
 
 
 class Plane(Part):
-    _type_token = "oxide:index:ControlPlane"
+    type_token = "oxide:index:ControlPlane"
 
     def __init__(self, name: str, opts: pulumi.ResourceOptions) -> None:
         self._register(name, opts)
@@ -51,3 +51,24 @@ def test_the_operations_component_inherits_the_control_planes_alias(
 
     assert "old" in sent_alias
     assert "ControlPlane" not in sent_alias
+
+
+@pytest.mark.parametrize(
+    "alias",
+    [OLD.format("ControlPlane"), pulumi.Alias(name="old", parent=None)],
+    ids=["URN", "name"],
+)
+def test_a_sibling_with_a_fixed_name_keeps_it_in_its_alias(alias) -> None:
+    options = []
+
+    def program() -> None:
+        plane = Plane("new", pulumi.ResourceOptions(aliases=[alias]))
+        options.append(operations.beside(plane, "oxide:index:Network", "c-network"))
+
+    record(program)
+    (own,) = options[0].aliases
+
+    if isinstance(alias, str):
+        assert own == OLD.format("Network").replace("::old", "::c-network")
+    else:
+        assert (own.name, own.parent, alias.name) == ("c-network", None, "old")
