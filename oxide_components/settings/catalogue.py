@@ -54,6 +54,11 @@ class ExistingNetwork:
     begun: bool = False
     """Whether creation of the cluster has begun: it already has servers or placement groups."""
 
+    @property
+    def routed_ranges(self) -> list[IPv4Network]:
+        """The destinations of all routes but the default route. No subnet may overlap them."""
+        return [destination for destination in self.routes if destination.prefixlen]
+
 
 @dataclass(frozen=True, kw_only=True)
 class ExistingImage:

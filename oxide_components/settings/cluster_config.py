@@ -31,6 +31,7 @@ from .catalogue import Catalogue, Hetzner
 from .checks.all_checks import problems, with_defaults
 from .checks.overridden_pools import omitted_pool_problems
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
+from .network_advice import NetworkAdvice
 from .parsing.misplaced_keys import Misplaced, misplaced_keys
 from .parsing.reader import Reader
 from .parsing.stack_file import StackFile, project_in_working_directory
@@ -199,6 +200,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         *,
         form: Form = "cluster",
         talos_check: TalosCheck | None = None,
+        misplaced_network: Problem | None = None,
     ) -> Self:
         """
         Validate settings that a program passes as arguments, with snake_case or camelCase keys.
@@ -208,6 +210,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             secret_keys: The settings that are secrets. If None, every setting that is allowed to be
                 a secret is stored as one, but messages still show its value.
             told: For components whose arguments are named differently from the settings.
+            misplaced_network: See `NetworkAdvice.misplaced`.
 
         Raises one ConfigError that lists all problems.
         """
@@ -233,6 +236,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
                 had_outputs=had_outputs,
                 earlier=earlier,
                 talos_check=None if has_outputs else talos_check,
+                form=form,
+                misplaced_network=misplaced_network,
             )
             stored_as_secrets = _MAY_BE_SECRET if secret_keys is None else config.secret_keys
             return config.with_values(secret_keys=stored_as_secrets, form=form)
@@ -258,6 +263,8 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         had_outputs: Mapping[str, Resolved] | None = None,
         earlier: Catalogue | None = None,
         talos_check: TalosCheck | None = None,
+        form: Form = "stack",
+        misplaced_network: Problem | None = None,
     ) -> Self:
         """
         Parse and validate raw config values, which are strings or JSON-encoded structures.
@@ -277,6 +284,7 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             earlier: The data from Hetzner, if a first pass has queried it.
             talos_check: Adds talosctl's errors if only patches are invalid. For valid settings, a
                 resource runs talosctl later.
+            misplaced_network: See `NetworkAdvice.misplaced`.
 
         Raises one ConfigError that lists all problems.
         """
@@ -287,7 +295,14 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         catalogue = _query_hetzner(hetzner, settings, earlier, reader) if hetzner else None
 
         is_secret = "backup" in reader.secret_keys or reader.is_in_code("backup.bucket.secretKey")
-        reader.add_all(problems(settings, catalogue, is_secret=is_secret))
+        is_named = settings.given("cluster_name") is not INVALID
+        is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
+        is_restore = known(lambda: bool(settings.backup.restore_from), False)
+        check = partial(problems, catalogue=catalogue, is_secret=is_secret)
+        # A restored cluster needs the CIDRs of the old one.
+        may_choose = bool(is_new) and not is_restore
+        advice = NetworkAdvice(settings, catalogue, reader, form, misplaced_network)
+        reader.add_all(advice.problems(check, may_choose=may_choose))
         names_of = partial(_server_names, stack=stack, overrides=overrides)
         reader.add_all([*_misplaced_problems(misplaced, values, names_of, catalogue), *others])
         reader.add_all(_hidden_warning(path, namespace) for path in reader.hidden)
@@ -296,9 +311,6 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
             reader.add_all(omitted_pool_problems(stored, catalogue, settings))
         if reader.overridden:
             told = partial(for_overrides, overridden=reader.overridden)
-        is_named = settings.given("cluster_name") is not INVALID
-        is_new = hetzner is None or (is_named and catalogue and not catalogue.servers)
-        is_restore = known(lambda: bool(settings.backup.restore_from), False)
         errors, warnings = reader.problems(may_exist=not is_new, is_restore=is_restore)
         if catalogue and catalogue.servers:
             errors = list(map(for_running_cluster, errors))

@@ -10,15 +10,24 @@ is unknown if its resource has failed, or if `--target` skips its creation.
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from ipaddress import IPv4Network
 from typing import Any, Final, cast
 
 import pulumi
 
+from oxide_components.clients.hetzner.api import NETWORK
 from oxide_components.common.formats.wire_values import with_integers, with_sorted_keys
 from oxide_components.errors import OxideError, listed, snake_case
 
 from .schema.declaration import Unresolved
-from .schema.invalid_values import InvalidSettingError, Pending, Resolved, SettingsGroup
+from .schema.invalid_values import (
+    DeclaredNetwork,
+    InvalidSettingError,
+    Pending,
+    Resolved,
+    SettingsGroup,
+)
 from .schema.settings import Settings, WorkerPoolConfig
 
 HINT_AFTER: Final = 30.0
@@ -64,7 +73,10 @@ def validated_later[P: SettingsGroup](
         empty = {unresolved for unresolved, value in known.items() if value is None}
         paths = {
             pending.path: Resolved(
-                bool(secret & {*pending.outputs}), bool(empty & {*pending.outputs}), pending.given
+                bool(secret & {*pending.outputs}),
+                bool(empty & {*pending.outputs}),
+                pending.given,
+                await _declared_network(pending, outputs),
             )
             for pending in pending_values
         }
@@ -140,6 +152,22 @@ async def _literal(output: pulumi.Output[Any]) -> Any:
     value = with_integers(await output.future())
     # Only the output of a resource can have passed through the engine.
     return with_sorted_keys(value) if await output.resources() else value
+
+
+async def _declared_network(
+    pending: Pending, outputs: Mapping[Unresolved, pulumi.Output[Any]]
+) -> DeclaredNetwork | None:
+    """Return the source of `network.id`, whose CIDR is known even before its creation."""
+    if pending.path != "network.id":
+        return None
+    for resource in await outputs[pending.outputs[0]].resources():
+        # The resources of other languages have neither outputs nor a type.
+        ip_range = getattr(resource, "ip_range", None)
+        if isinstance(ip_range, pulumi.Output) and resource.pulumi_resource_type == NETWORK:
+            text = None if await ip_range.is_secret() else await ip_range.future()
+            with suppress(ValueError):
+                return DeclaredNetwork(resource.pulumi_resource_name, IPv4Network(text))
+    return None
 
 
 async def _late_paths(

@@ -385,6 +385,10 @@ def _subnet_problems(
                     f"{_ELSEWHERE}, or delete the subnet"
                 )
                 yield Problem(key, str(cidr), reason, fix, level=WARNING)
+        for destination in network.routed_ranges:
+            if destination.overlaps(cidr) and not network.begun and cidr not in network.subnets:
+                reason = f"overlaps the route of {name} to {destination}"
+                yield Problem(key, str(cidr), reason, _ELSEWHERE)
 
 
 def _route_problems(settings: Settings, network: ExistingNetwork) -> Iterator[Problem]:

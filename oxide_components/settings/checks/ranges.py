@@ -1,6 +1,6 @@
 """Validates that a cluster's CIDRs do not overlap and are large enough for its nodes."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations
 from typing import Final
@@ -27,7 +27,7 @@ LONGEST_NODE_MASK: Final = 28
 PUBLIC_GATEWAY: Final = IPv4Address("172.31.1.1")
 """The gateway of every public interface at Hetzner. It also routes to the metadata service."""
 
-_CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
+CLUSTER_RANGES: Final = (*RFC1918, IPv4Network("100.64.0.0/10"), IPv4Network("198.18.0.0/15"))
 
 _SMALLEST_PROPOSAL: Final = 20
 """The prefix length of the default pod CIDR."""
@@ -95,7 +95,7 @@ def _ownership_problems(plan: AddressPlan) -> Iterator[Problem]:
         fix = "choose one inside 10.0.0.0/8, 172.16.0.0/12 or 192.168.0.0/16"
         yield Problem("network.cidr", str(plan.network), "is not a private (RFC 1918) CIDR", fix)
     for key, cidr in plan.cluster_ranges.items():
-        if not any(map(cidr.subnet_of, _CLUSTER_RANGES)):
+        if not any(map(cidr.subnet_of, CLUSTER_RANGES)):
             reason = (
                 "is not a private CIDR, so the cluster could not reach internet hosts with these "
                 "addresses"
@@ -177,13 +177,22 @@ def _free_pod_cidr(plan: AddressPlan) -> IPv4Network | None:
         areas = [plan.network]
         taken = [*plan.subnets.values(), plan.services]
     else:
-        areas = list(_CLUSTER_RANGES)
+        areas = list(CLUSTER_RANGES)
         taken = [plan.network, plan.services, IPv4Network(PUBLIC_GATEWAY)]
+    return first_fit(free_blocks(areas, taken), min(plan.pods.prefixlen, _SMALLEST_PROPOSAL))
+
+
+def free_blocks(areas: Iterable[IPv4Network], taken: Iterable[IPv4Network]) -> list[IPv4Network]:
+    """Return the largest CIDRs that are left of `areas`, in their order."""
+    blocks = list(areas)
     for cidr in taken:
-        areas = [*_without(area, cidr) for area in areas]
-    size = min(plan.pods.prefixlen, _SMALLEST_PROPOSAL)
-    area = next((area for area in areas if area.prefixlen <= size), None)
-    return area and next(area.subnets(new_prefix=size))
+        blocks = [*_without(block, cidr) for block in blocks]
+    return blocks
+
+
+def first_fit(blocks: Iterable[IPv4Network], prefix: int) -> IPv4Network | None:
+    block = next((block for block in blocks if block.prefixlen <= prefix), None)
+    return block and next(block.subnets(new_prefix=prefix))
 
 
 def _without(area: IPv4Network, cidr: IPv4Network) -> list[IPv4Network]:

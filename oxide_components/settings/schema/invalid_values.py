@@ -7,6 +7,7 @@ parse error rejects the configuration, and all checks run again once the Outputs
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from ipaddress import IPv4Network
 from typing import Any, Final, NamedTuple, Self
 
 from .declaration import outputs_in
@@ -33,6 +34,13 @@ class Pending(Placeholder):
         self.outputs = outputs_in(given)
 
 
+class DeclaredNetwork(NamedTuple):
+    """An `hcloud.Network` of the program."""
+
+    name: str
+    range: IPv4Network
+
+
 class Resolved(NamedTuple):
     """How the Outputs of one setting have resolved."""
 
@@ -40,6 +48,8 @@ class Resolved(NamedTuple):
     has_none: bool
     given: Any = None
     """The argument as the first pass saw it."""
+    network: DeclaredNetwork | None = None
+    """For `network.id`: the resource that the Output comes from."""
 
 
 class InvalidSettingError(Exception):

@@ -403,12 +403,12 @@ def test_a_catalogue_that_cannot_be_read_is_a_warning(code: str, advice: str) ->
         (
             replace(NETWORK, range=IPv4Network("10.0.0.0/17")),
             {},
-            "network.cidr: 10.0.0.0/16 is not the CIDR of network 7, 10.0.0.0/17",
+            "network.cidr 10.0.0.0/16 is not the network's CIDR, 10.0.0.0/17",
         ),
         (
             replace(NETWORK, subnets={IPv4Network("10.0.1.128/25"): "eu-central"}),
             {},
-            "network.workerSubnet: 10.0.1.0/24 overlaps subnet 10.0.1.128/25 of network 7",
+            "network.workerSubnet 10.0.1.0/24 overlaps subnet 10.0.1.128/25 of network 7",
         ),
         (
             replace(NETWORK, subnets={IPv4Network("10.0.200.0/24"): "us-east"}),
@@ -468,9 +468,10 @@ def test_a_new_cluster_rejects_a_subnet_that_is_in_use() -> None:
         IPv4Address("10.0.200.2"): "nat",
     }
     network = replace(NETWORK, subnets={**NETWORK.subnets, **CLUSTER_SUBNETS}, occupants=occupants)
-    assert _problems(IN_NETWORK, _catalogue_with(network)) == (
-        "oxide:network.workerSubnet: 10.0.1.0/24 is a subnet of network 7 that is already used by balancer, web; "
-        "choose an unused CIDR in the network",
+    (problem,) = _problems(IN_NETWORK, _catalogue_with(network))
+    assert (
+        "(network.workerSubnet 10.0.1.0/24 is a subnet of network 7 that is already used by balancer, web)"
+        in problem
     )
 
 
@@ -494,23 +495,23 @@ ROUTED = replace(
     [
         (
             replace(NETWORK, subnets={IPv4Network("10.0.20.0/24"): "eu-central"}),
-            "oxide:podCidr: 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7; choose an unused CIDR in the network",
+            "(podCidr 10.0.16.0/20 overlaps subnet 10.0.20.0/24 of network 7)",
         ),
         (
             replace(NETWORK, subnets={IPv4Network("10.0.8.0/22"): "eu-central"}),
-            "oxide:serviceCidr: 10.0.8.0/21 overlaps subnet 10.0.8.0/22 of network 7; choose an unused CIDR in the network",
+            "(serviceCidr 10.0.8.0/21 overlaps subnet 10.0.8.0/22 of network 7)",
         ),
         (
             ROUTED,
-            "oxide:podCidr: 10.0.16.0/20 contains the route of network 7 to 10.0.16.128/25 through 10.0.1.2; "
-            "choose an unused CIDR in the network",
+            "(podCidr 10.0.16.0/20 contains the route of network 7 to 10.0.16.128/25 through 10.0.1.2)",
         ),
     ],
 )
 def test_native_routing_rejects_cidrs_that_overlap_a_subnet_or_route(
     network: ExistingNetwork, expected: str
 ) -> None:
-    assert _problems(NATIVE, _catalogue_with(network)) == (expected,)
+    (problem,) = _problems(NATIVE, _catalogue_with(network))
+    assert expected in problem
 
 
 def test_a_subnet_inside_the_pod_cidr_only_warns_on_an_existing_cluster() -> None:
