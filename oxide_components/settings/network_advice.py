@@ -88,7 +88,7 @@ class NetworkAdvice:
         taken: list[IPv4Network] = []
         if network := self._network:
             taken += [*network.subnets, *network.routed_ranges]
-        elif plan.worker_subnet == NetworkSettings.worker_subnet:
+        if not self._sees_subnets and plan.worker_subnet == NetworkSettings.worker_subnet:
             # Most people number their own subnets from the start of the network.
             taken.append(next(plan.network.subnets()))
         gateway = known(lambda: settings.network.nat_gateway, None)
@@ -101,7 +101,7 @@ class NetworkAdvice:
         nodes = min(plan.pod_node_capacity, plan.control_plane_capacity + plan.worker_capacity)
         nodes = min(nodes, MAX_SERVERS_PER_NETWORK)
         fix = f"use these free CIDRs, which have room for {nodes} nodes and are permanent"
-        if not self._network:
+        if not self._sees_subnets:
             fix += ". Oxide cannot see your own subnets yet, so check that they are elsewhere"
         if self.form in ("cluster", "composed"):
             return self._with_arguments(problem, f"{fix}. Write", plan)
@@ -153,6 +153,11 @@ class NetworkAdvice:
     @property
     def _network(self) -> ExistingNetwork | None:
         return self.catalogue.network if self.catalogue else None
+
+    @property
+    def _sees_subnets(self) -> bool:
+        """A program that has just created its network may be about to create subnets."""
+        return bool(self._network and (self._network.subnets or not self._declared))
 
     @property
     def _declared(self) -> DeclaredNetwork | None:
