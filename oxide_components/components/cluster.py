@@ -20,6 +20,7 @@ from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels
 
 from .arguments.given import NO_ARGS, given_arguments, refuse_keywords
+from .arguments.network_guesses import meant_for_cluster
 from .arguments.typed_arguments import ClusterDict
 from .assembly.context import Assembly
 from .assembly.resource_args import talos_problems
@@ -138,8 +139,10 @@ def _validated(
         refuse_keywords(title, keywords, "pass them as load_config(overrides={...})")
         # The result of `load_config` refuses to be copied with other values.
         return ClusterConfig(**vars(args))
-    given = given_arguments(title, args, keywords)
-    return with_run_error(ClusterConfig.of)(name, given, None, account, talos_check=talos_problems)
+    given, misplaced = meant_for_cluster(title, given_arguments(title, args, keywords))
+    return with_run_error(ClusterConfig.of)(
+        name, given, None, account, talos_check=talos_problems, misplaced_network=misplaced
+    )
 
 
 def _assembly(config: ClusterConfig, account: Account, scope: Scope, depends_on: Any) -> Assembly:

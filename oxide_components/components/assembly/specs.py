@@ -10,6 +10,10 @@ import pulumi
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.hetzner.api import SERVER
 from oxide_components.common.facts.naming import DEFAULT_WORKER_POOL
+from oxide_components.components.arguments.network_guesses import (
+    meant_for_control_plane,
+    meant_for_network,
+)
 from oxide_components.components.base.part import Part
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.firewall import Firewall
@@ -59,10 +63,13 @@ class Specs:
         self._settings: dict[str, Any] = {"workers": 0}
         self.links: dict[str, Part] = {}
         self._nested: set[str] = set()
+        self._misplaced_network: Problem | None = None
 
     def read(self, cilium_spec: Mapping[str, Any]) -> None:
         plane = self._plane
-        self._read("ControlPlane", plane.spec, *LINKS, *NESTED_GROUPS, "talos_version")
+        (spec, self._misplaced_network), network_id = meant_for_control_plane(plane.spec)
+        self._set("network.id", self._plain(plane.title, "network", network_id))
+        self._read("ControlPlane", spec, *LINKS, *NESTED_GROUPS, "talos_version")
         for group in NESTED_GROUPS:
             self._read_nested(group, self._plain(plane.title, group, plane.spec.get(group)))
         for key, kind in LINKS.items():
@@ -82,6 +89,7 @@ class Specs:
                 told=self._translated,
                 form="composed",
                 talos_check=talos_problems,
+                misplaced_network=self._misplaced_network,
             )
         except ConfigError as error:
             self._problems += error.problems
@@ -171,6 +179,8 @@ class Specs:
         name = kind.__name__
         if part is None and kind is not TalosSecrets:
             return
+        if kind is Network and self._misplaced_network:
+            return
         if not isinstance(part, kind):
             reason = "is missing" if part is None else f"has the type {type(part).__name__}"
             fix = f'pass a component, such as oxide.{name}("{key}")'
@@ -180,7 +190,10 @@ class Specs:
         else:
             self.links[key] = part
             self._titles[name] = part.title
-            self._read(name, part.spec)
+            spec = part.spec
+            if kind is Network:
+                spec, self._misplaced_network = meant_for_network(part.title, spec)
+            self._read(name, spec)
             return
         self._report(self._plane.title, [Problem(key, "the argument", reason, fix)])
 
