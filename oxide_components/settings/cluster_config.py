@@ -30,6 +30,7 @@ from .argument_messages import OVERRIDES, for_overrides, for_program, with_argum
 from .catalogue import Catalogue, Hetzner
 from .checks.all_checks import problems, with_defaults
 from .checks.overridden_pools import omitted_pool_problems
+from .checks.version_skew import with_next_conflicts
 from .cost import MonthlyCost, announcement, monthly_cost, worker_prices
 from .network_advice import NetworkAdvice
 from .parsing.misplaced_keys import Misplaced, misplaced_keys
@@ -312,7 +313,9 @@ class ClusterConfig(Settings, _Arguments):  # type: ignore[misc]
         if reader.overridden:
             told = partial(for_overrides, overridden=reader.overridden)
         errors, warnings = reader.problems(may_exist=not is_new, is_restore=is_restore)
-        if catalogue and catalogue.servers:
+        is_running = bool(catalogue and catalogue.servers)
+        errors = with_next_conflicts(errors, reader.suggested, settings, is_running=is_running)
+        if is_running:
             errors = list(map(for_running_cluster, errors))
             warnings = list(map(for_running_cluster, warnings))
         if talos_check:

@@ -16,6 +16,7 @@ from oxide_components.errors import WARNING, ConfigError, Problem
 from oxide_components.messages.redaction import without_credentials
 from oxide_components.settings.catalogue import Catalogue
 from oxide_components.settings.checks.all_checks import problems, with_defaults
+from oxide_components.settings.checks.version_skew import with_next_conflicts
 from oxide_components.settings.parsing.misplaced_keys import misplaced_keys
 from oxide_components.settings.parsing.reader import Reader
 from oxide_components.settings.parsing.stack_file import StackFile
@@ -97,7 +98,9 @@ def examine(
         settings = with_defaults(reader.settings(own, (), draft.stack))
         reader.add_all(problems(settings, catalogue, is_secret=reader.is_secret("backup")))
     reader.add_all(_prefix_problems(draft, others))
-    return Verdict(settings, *reader.problems(may_exist=False))
+    errors, warnings = reader.problems(may_exist=False)
+    errors = with_next_conflicts(errors, reader.suggested, settings, is_running=False)
+    return Verdict(settings, errors, warnings)
 
 
 def _config(draft: Draft, reader: Reader) -> dict[str, Any]:

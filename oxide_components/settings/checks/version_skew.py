@@ -14,6 +14,7 @@ from oxide_components.common.facts.versions import (
     with_successor,
 )
 from oxide_components.errors import Problem
+from oxide_components.settings.schema.invalid_values import until_invalid
 lazy from oxide_components.settings.schema.settings import Settings
 
 UNTESTED: Final = "rollout.untestedVersions"
@@ -42,6 +43,43 @@ def version_problems(settings: Settings) -> Iterator[Problem]:
     talos = versions.parse_talos(settings.talos_version)
     kubernetes = versions.parse(settings.kubernetes_version)
     yield from skew_problems(talos, kubernetes, cilium, untested=untested)
+
+
+def with_next_conflicts(
+    errors: list[Problem], suggested: Mapping[str, str], settings: Settings, *, is_running: bool
+) -> list[Problem]:
+    """
+    If the versions that the errors suggest would be rejected next, add these errors now, and remove
+    the commands that set them. `suggested` has the corrected values by setting.
+    """
+    mistyped = suggested.keys() & {"talosVersion", "kubernetesVersion", "cilium.version"}
+    if not mistyped:
+        return errors
+    conflicts: list[Problem] = []
+    with until_invalid():
+        conflicts = _conflicts(suggested, settings, is_running=is_running)
+    if not conflicts:
+        return errors
+    without_commands = (
+        replace(error, correction=None, replacement="") if error.setting in mistyped else error
+        for error in errors
+    )
+    return [*without_commands, *conflicts]
+
+
+def _conflicts(
+    suggested: Mapping[str, str], settings: Settings, *, is_running: bool
+) -> list[Problem]:
+    talos = versions.parse_talos(suggested.get("talosVersion") or settings.talos_version)
+    kubernetes = versions.parse(suggested.get("kubernetesVersion") or settings.kubernetes_version)
+    cilium = versions.parse(suggested.get("cilium.version") or settings.cilium.version)
+    default = versions.version_of(versions.DEFAULT_KUBERNETES_VERSION)
+    # A running cluster keeps its recorded versions. They allow no newer Kubernetes than these.
+    if not is_running or (kubernetes and kubernetes.series > default.series):
+        talos = talos or versions.parse_talos(versions.DEFAULT_TALOS_VERSION)
+        cilium = cilium or versions.parse(versions.DEFAULT_CILIUM_VERSION)
+        kubernetes = kubernetes or default
+    return skew_problems(talos, kubernetes, cilium, untested=settings.rollout.untested_versions)
 
 
 def skew_problems(

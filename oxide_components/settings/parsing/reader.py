@@ -59,6 +59,8 @@ class Reader(Report):
     """For the second pass: the settings that had Outputs, by path."""
     hidden: Collection[str] = ()
     """The paths at which an override differs from a value that the stack sets."""
+    suggested: Mapping[str, str] = frozendict()
+    """The corrected values that the errors suggest, by path."""
     _takes_outputs = False
 
     def settings(
@@ -327,6 +329,8 @@ class Reader(Report):
 
     def _invalid(self, path: str, value: Any, error: ParseError) -> Any:
         self._remember(path, value, error, "refused")
+        if error.right:
+            self.suggested = {**self.suggested, path: error.right}
         return INVALID
 
     def _remember(self, path: str, value: Any, error: ParseError, level: Level) -> None:

@@ -9,7 +9,14 @@ from oxide_components.common.formats.spellings import chosen
 
 from .declaration import BOOL_OR_MAPPING, INPUT, PERMANENT, Between, Format, settings_of
 from .invalid_values import SettingsGroup
-from .kinds import ChartVersion, CiliumVersion, Path, Seconds
+from .kinds import (
+    CiliumVersion,
+    CloudControllerVersion,
+    CsiVersion,
+    MetricsServerVersion,
+    Path,
+    Seconds,
+)
 
 _HCLOUD_CHARTS: Final = "https://charts.hetzner.cloud"
 
@@ -89,7 +96,7 @@ class Chart(SettingsGroup):
     official: ClassVar[str]
     """The URL of the official chart's Helm repository."""
 
-    version: ChartVersion = ""
+    version: str = ""
     """Version of the Helm chart."""
     values: Annotated[Mapping[str, Any], INPUT] = field(default_factory=dict)
     """Helm values, deep-merged into Oxide's defaults. Lists are replaced, not merged."""
@@ -115,7 +122,7 @@ class CloudController(Chart):
     """The Helm chart of Hetzner's cloud controller manager (CCM)."""
 
     official = _HCLOUD_CHARTS
-    version: ChartVersion = versions.HCLOUD_CCM_CHART_VERSION
+    version: CloudControllerVersion = versions.HCLOUD_CCM_CHART_VERSION
     chart: Path = "hcloud-cloud-controller-manager"
 
 
@@ -124,7 +131,7 @@ class CsiAddon(Chart):
     """The Helm chart and the storage classes of Hetzner's CSI driver."""
 
     official = _HCLOUD_CHARTS
-    version: ChartVersion = versions.HCLOUD_CSI_CHART_VERSION
+    version: CsiVersion = versions.HCLOUD_CSI_CHART_VERSION
     chart: Path = "hcloud-csi"
     encrypted_storage_class: bool | None = None
     """
@@ -150,7 +157,7 @@ class MetricsServer(Chart):
     """The Helm chart of metrics-server."""
 
     official = "https://kubernetes-sigs.github.io/metrics-server/"
-    version: ChartVersion = versions.METRICS_SERVER_CHART_VERSION
+    version: MetricsServerVersion = versions.METRICS_SERVER_CHART_VERSION
     chart: Path = "metrics-server"
 
 

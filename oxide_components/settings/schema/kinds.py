@@ -190,14 +190,10 @@ def _version(example: str, releases: Mapping[versions.Minor, str]) -> tuple[Form
     return Format(full, "is not a full version", f"write one like {example}", newest), NUMBER
 
 
-_CHARTS: Final = (
-    versions.HCLOUD_CSI_CHART_VERSION,
-    versions.HCLOUD_CCM_CHART_VERSION,
-    versions.METRICS_SERVER_CHART_VERSION,
-)
-_CHART_RELEASES: Final = {
-    version.series: str(version) for version in map(versions.parse, _CHARTS) if version
-}
+def _chart_version(default: str) -> tuple[Format, str]:
+    return _version(default, {versions.version_of(default).series: default})
+
+
 _NAME: Final = Format(
     _dns_label,
     "is not a valid DNS label",
@@ -248,7 +244,9 @@ KubernetesVersion = Annotated[
     str, *_version(versions.DEFAULT_KUBERNETES_VERSION, versions.KUBERNETES_RELEASES)
 ]
 CiliumVersion = Annotated[str, *_version(versions.DEFAULT_CILIUM_VERSION, versions.CILIUM_RELEASES)]
-ChartVersion = Annotated[str, *_version(_CHARTS[0], _CHART_RELEASES)]
+CloudControllerVersion = Annotated[str, *_chart_version(versions.HCLOUD_CCM_CHART_VERSION)]
+CsiVersion = Annotated[str, *_chart_version(versions.HCLOUD_CSI_CHART_VERSION)]
+MetricsServerVersion = Annotated[str, *_chart_version(versions.METRICS_SERVER_CHART_VERSION)]
 Name = Annotated[str, _NAME]
 NodeName = Annotated[str, Format(str.lower), UNIQUE]
 HostName = Annotated[str, _host_name]

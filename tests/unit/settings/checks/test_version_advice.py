@@ -13,6 +13,7 @@ from oxide_components.commands.findings.support import support_findings
 from oxide_components.common.facts import versions
 from oxide_components.common.facts.talosctl_versions import talosctl_problem
 from oxide_components.common.facts.versions import parse, parse_talos
+from oxide_components.errors import ConfigError
 from oxide_components.settings.checks import upgrade_steps
 from oxide_components.settings.checks.upgrade_steps import is_accepted, newer_versions
 from oxide_components.settings.checks.version_skew import skew_problems
@@ -165,3 +166,54 @@ def test_assumed_limits_do_not_reject_the_settings_of_a_running_cluster():
     config = ClusterConfig.parse({**values, "rollout": {"untestedVersions": True}})
 
     assert config.cilium.version == "1.21.0"
+
+
+def _errors(values):
+    try:
+        ClusterConfig.parse(values)
+    except ConfigError as error:
+        return error.problems
+    return ()
+
+
+@pytest.mark.parametrize("key", FIELDS)
+@pytest.mark.parametrize("cilium", [None, "1.19.6"])
+@pytest.mark.parametrize("untested", [False, True])
+def test_a_full_version_gets_a_command_only_if_it_is_accepted(key, cilium, untested):
+    defaults = Stack(
+        versions.DEFAULT_TALOS_VERSION,
+        cilium or versions.DEFAULT_CILIUM_VERSION,
+        versions.DEFAULT_KUBERNETES_VERSION,
+        untested,
+    )
+    releases = {
+        "talosVersion": versions.TALOS_RELEASES,
+        "cilium.version": versions.CILIUM_RELEASES,
+        "kubernetesVersion": versions.KUBERNETES_RELEASES,
+    }
+    for minor, release in releases[key].items():
+        values = {"cilium": {"version": cilium} if cilium else {}}
+        values["rollout"] = {"untestedVersions": untested}
+        values |= {"cilium": {"version": str(minor)}} if "." in key else {key: str(minor)}
+        full = f"v{release}" if key == "talosVersion" else release
+        conflicts = defaults.with_setting(key, full).problems()
+
+        first, *others = _errors(values)
+
+        assert f"write {full}" in first
+        assert ("`pulumi config set" in first) == (not conflicts)
+        assert others == [conflict.text() for conflict in conflicts]
+
+
+@pytest.mark.parametrize("addon", ["csi", "cloudController", "metricsServer"])
+@pytest.mark.parametrize("typed", ["latest", "1.39", "2.24", "3.13"])
+def test_a_chart_is_never_offered_the_version_of_another(addon, typed):
+    own = {
+        "csi": versions.HCLOUD_CSI_CHART_VERSION,
+        "cloudController": versions.HCLOUD_CCM_CHART_VERSION,
+        "metricsServer": versions.METRICS_SERVER_CHART_VERSION,
+    }
+
+    (error,) = _errors({"addons": {addon: {"version": typed}}})
+
+    assert set(re.findall(r"\d+\.\d+\.\d+", error)) == {own[addon]}
