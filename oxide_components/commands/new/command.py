@@ -74,6 +74,7 @@ def new(request: Request) -> None:
     project = request.project
     if (project / "Pulumi.yaml").exists():
         dependency.check_dependency(project)
+        _refuse_further_stack(request)
         dependency.add_oxide(project)
         update_scripts(project, dependency.FILES / "template")
         update_renovate(project)
@@ -98,6 +99,26 @@ def new(request: Request) -> None:
     print(_next_steps(request, [*first, *steps]))
     if failure:
         raise OxideError(failure)
+
+
+def _refuse_further_stack(request: Request) -> None:
+    """Reject `--stack qa` in an existing project, where the user means to add that stack."""
+    if not request.stack or request.stack_file.exists():
+        return
+    project = request.project
+    init = ["pulumi", "stack", "init", request.stack]
+    if request.secrets_provider != "default":
+        init += [f"--secrets-provider={request.secrets_provider}"]
+    names = sorted(file.stem.removeprefix("Pulumi.") for file in project.glob("Pulumi.*.yaml"))
+    if names:
+        organization, slash, _ = request.stack.rpartition("/")
+        source = project.name if project.name in names else names[0]
+        init += ["--copy-config-from", f"{organization}{slash}{source}"]
+    raise OxideError(
+        f"{project} is an existing project, so nothing was changed. To add the stack, run "
+        f"`cd {shlex.quote(str(project))} && {shlex.join(init)}`, and continue with step 2 of "
+        "docs/operations.md#adding-a-staging-cluster. To update Oxide, omit --stack"
+    )
 
 
 def _refuse_copy_inside_project(request: Request) -> None:

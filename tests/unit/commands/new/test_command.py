@@ -854,3 +854,28 @@ def test_an_upgrade_keeps_the_wheels_of_other_packages(user: User, existing_proj
 
     assert wheel.exists()
     assert not (existing_project / OLD_WHEEL).exists()
+
+
+def test_a_further_stack_changes_nothing_and_gets_its_command(
+    user: User, existing_project: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for name in ("dev", "prod"):
+        (existing_project / f"Pulumi.{name}.yaml").touch()
+
+    assert user.new("--stack", "qa") == 1
+    command = f"cd '{existing_project}' && pulumi stack init qa --copy-config-from prod"
+    assert f"`{command}`" in capsys.readouterr().err
+    assert (existing_project / OLD_WHEEL).exists()
+
+    assert user.new("--stack", "dev") == 0
+    assert not (existing_project / OLD_WHEEL).exists()
+
+
+def test_no_flag_is_suggested_for_a_version_that_would_be_rejected_next(
+    user: User, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert user.new("--yes", "-c", "kubernetesVersion=1.37") == 1
+
+    error = capsys.readouterr().err
+    assert "`-c kubernetesVersion" not in error
+    assert "rollout.untestedVersions" in error
