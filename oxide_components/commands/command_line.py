@@ -88,7 +88,7 @@ def command_line() -> Parser:
         description = f"{summary[0].upper()}{summary[1:]}. {details}"
         command = commands.add_parser(name, help=summary, description=description)
         if stack:
-            command.add_argument("--stack", help="stack to use (default: the selected stack)")
+            command.add_argument("-s", "--stack", help="stack to use (default: the selected stack)")
         if cluster:
             command.add_argument("--cluster", help="cluster to use, if the stack has several")
         return command

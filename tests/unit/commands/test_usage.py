@@ -3,6 +3,7 @@
 import pytest
 
 from oxide_components.commands.__main__ import main
+from oxide_components.commands.command_line import command_line
 
 
 @pytest.mark.parametrize(
@@ -32,7 +33,7 @@ def test_help_and_version_also_work_as_subcommands(typed, meant, capsys):
         ("xyz", "oxide help`"),
         ("--", "oxide help`"),
         ("--stack prod status", "put it after"),
-        ("status -s prod", "did you mean --stack?"),
+        ("status --st-ack prod", "did you mean --stack?"),
         ("status prod", "did you mean --stack prod?"),
         ("status --jsn", "did you mean --json?"),
         ("status --token=hunter2", "oxide status --help`"),
@@ -47,3 +48,11 @@ def test_a_usage_error_is_one_line_with_the_next_step(typed, advice, capsys):
     (line,) = capsys.readouterr().err.splitlines()
     assert advice in line
     assert "hunter2" not in line
+
+
+def test_every_command_with_a_stack_takes_pulumis_short_flag():
+    helps = [command.format_help() for command in command_line().commands.values()]
+    with_stack = [text for text in helps if "--stack STACK" in text]
+
+    assert len(with_stack) > 10
+    assert all("-s, --stack STACK" in text for text in with_stack)
