@@ -25,11 +25,13 @@ from oxide_components.cluster.backups.etcd_snapshot import take_snapshot
 from oxide_components.common.facts.kubernetes_labels import CONTROL_PLANE
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.versions import (
+    DEFAULT_CILIUM_VERSION,
     DEFAULT_TALOS_VERSION,
     TALOS_RELEASES,
     parse_talos,
 )
 from oxide_components.common.formats import go_yaml
+from oxide_components.common.formats.patch_text import flaw
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.formats.user_files import read_text, secrets_problem, whole_path
 from oxide_components.common.process.private_files import scratch_directory
@@ -124,13 +126,17 @@ def _read(file: str) -> tuple[str, str, list[str]]:
     except go_yaml.YAMLError:
         # Omit the parser's message, which would quote secrets.
         documents = []
+    is_machine_config = any(document.get("machine") for document in documents)
+    if not is_machine_config and (defect := flaw(text)):
+        line, reason, fix = defect
+        raise OxideError(f"{file} cannot be read, because {line} {reason}; {fix}")
     for document in documents:
         # In a talosconfig `contexts` is a mapping. In a kubeconfig it is a list.
         if isinstance(contexts := document.get("contexts"), Mapping):
             configured = value_at(contexts.get(str(document.get("context"))), "endpoints")
             endpoints = map(str, configured if isinstance(configured, list) else ())
             return text, "", [urlsplit(f"//{host}").hostname or host for host in endpoints]
-    if not any("machine" in document for document in documents):
+    if not is_machine_config:
         raise OxideError(f"{file} is neither a talosconfig nor the machine config of a node")
     with Talosctl("") as talosctl, talosctl.file(_secrets_of(talosctl, text)) as secrets:
         options = (f"--with-secrets={secrets}", "--output-types=talosconfig", "--output=-")
@@ -266,8 +272,9 @@ def problems(settings: Mapping[str, str]) -> Sequence[str]:
     """Return the validation errors that these settings would cause in a preview."""
     addons = {key.removeprefix("addons."): True for key in settings if key.startswith("addons.")}
     plain = {key: value for key, value in settings.items() if "." not in key}
+    cilium = json.dumps({"version": DEFAULT_CILIUM_VERSION})
     try:
-        ClusterConfig.parse({**plain, "addons": json.dumps(addons)})
+        ClusterConfig.parse({**plain, "addons": json.dumps(addons), "cilium": cilium})
     except ConfigError as error:
         return error.problems
     return ()

@@ -111,8 +111,9 @@ def test_an_unsupported_kubernetes_version_is_reported_as_a_problem() -> None:
         SINCE_1_14, "https://192.0.2.1:6443", talos="v1.10.1", kubelet="v1.28.2"
     )
     assert settings["talosVersion"] == DEFAULT_TALOS_VERSION
-    (problem,) = problems(settings)
-    assert "1.28.2" in problem
+    of_talos, of_cilium = problems(settings)
+    assert "1.28.2" in of_talos
+    assert "not with 1.28" in of_cilium
 
 
 def test_a_different_secrets_file_is_never_overwritten(
@@ -132,7 +133,7 @@ def test_the_error_for_a_broken_machine_config_does_not_quote_it(tmp_path):
     file = tmp_path / "controlplane.yaml"
     file.write_text("machine: {token: planted: [")
 
-    with pytest.raises(OxideError, match="is neither a talosconfig nor") as caught:
+    with pytest.raises(OxideError, match="cannot be read, because line 1") as caught:
         move_in._read(str(file))
 
     assert "planted" not in "".join(traceback.format_exception(caught.value))
@@ -148,3 +149,29 @@ def test_a_talosconfig_is_read_as_windows_saves_it(tmp_path, encoding):
 
     assert talosconfig.splitlines()[1:] == lines[1:]
     assert endpoints == ["192.0.2.1"]
+
+
+@pytest.mark.parametrize(("space", "cause"), [("\t", "tab"), ("\u00a0\u00a0", "break")])
+@pytest.mark.parametrize("text", ["context: old\ncontexts:\n{}old: planted", "\nmachine:\n{}a: b"])
+def test_a_wrong_indentation_gets_its_line_and_cause(tmp_path, text, space, cause):
+    file = tmp_path / "config"
+    file.write_text(text.format(space))
+
+    with pytest.raises(OxideError, match=f"because line 3 .*{cause}") as caught:
+        move_in._read(str(file))
+
+    assert "planted" not in str(caught.value)
+
+
+def test_a_kubeconfig_is_not_taken_for_a_talosconfig(tmp_path):
+    file = tmp_path / "kubeconfig"
+    file.write_text("kind: Config\ncontexts: [{name: old}]\n")
+
+    with pytest.raises(OxideError, match="is neither a talosconfig nor"):
+        move_in._read(str(file))
+
+
+def test_a_kubernetes_version_that_the_default_cilium_rejects_is_reported():
+    (problem,) = problems({"talosVersion": "v1.13.9", "kubernetesVersion": "1.32.4"})
+
+    assert "set cilium.version to 1.19" in problem
