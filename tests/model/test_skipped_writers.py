@@ -265,4 +265,4 @@ def test_without_the_server_listing_the_repair_of_another_node_is_still_announce
     run = _up(life, replace(TWO, udev=1), life.engine.state.resources.keys() - targets)
 
     assert "reboot" in _actions_on(life, SECOND)
-    assert f"{SECOND} is down, so it is updated first" in str(run.announced)
+    assert f"{SECOND} is down. If the update changes it" in str(run.announced)

@@ -10,7 +10,7 @@ from oxide_components.cluster.nodes.inputs import ChangeInputs, NodeInputs
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.staying import previewed_forecast
 from oxide_components.cluster.nodes.user_conditions import warn_of_conditions
-from oxide_components.cluster.nodes.view import NodeView
+from oxide_components.cluster.nodes.view import NodeView, Power
 from oxide_components.cluster.run_data.caches import Outages, Reported
 from oxide_components.cluster.run_data.handovers import Handovers, PreviewedHealth
 from oxide_components.cluster.scheduling import advice
@@ -50,10 +50,21 @@ def announce_repairs(cluster: ChangeInputs, names: Collection[str]) -> None:
         )
         Handovers.of(cluster).record_previewed_health(name, health)
         if node.looks_down:
-            text = "is down, so it is updated first and may be restarted without a drain"
-            log_warning(cluster.urn, f"{name} {text}")
+            log_warning(cluster.urn, _down_warning(node))
         elif node.has_unfinished_change:
             log_info(cluster.urn, f"{name} has an unfinished change, so {MAY_RESTART}")
+
+
+def _down_warning(node: NodeView) -> str:
+    effect = "it is updated first and may be restarted without a drain"
+    if node.has_unfinished_change:
+        return f"{node.name} is down, so {effect}"
+    otherwise = "Otherwise it is left as it is"
+    if node.power == Power.OFF:
+        otherwise = (
+            f"Otherwise it stays off; to start it, run `hcloud server poweron {node.server_id}`"
+        )
+    return f"{node.name} is down. If the update changes it or needs it, {effect}. {otherwise}"
 
 
 def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode], set[str]] | None:
