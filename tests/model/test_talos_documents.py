@@ -155,6 +155,16 @@ def test_an_encrypted_control_plane_gets_a_snapshot_before_a_new_type(monkeypatc
     assert any("server's UUID" in message for message in life.messages)
 
 
+def test_the_disks_key_is_one_warning_for_all_nodes() -> None:
+    encrypted = replace(NEW, control_planes=3, enabled=("diskEncryption",))
+    life = _started(encrypted)
+
+    run = life.up(replace(encrypted, control_plane_type=1))
+
+    assert run.ok, run.failures
+    assert sum("server's UUID" in line for line in run.announced) == 1
+
+
 ENCRYPTED = replace(NEW, enabled=("diskEncryption",))
 LARGER = replace(ENCRYPTED, pools={"worker": Pool(count=1, type=1)})
 

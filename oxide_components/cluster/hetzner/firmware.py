@@ -26,7 +26,7 @@ def firmware_warning(old: str, new: str, generation_setting: str | None) -> str 
         return None
     avoid = f". To avoid the risk with new servers, also raise {generation_setting} by one"
     return (
-        f"{old} -> {new} may switch the firmware between BIOS and UEFI. The node would then not "
+        f"{old} -> {new} may switch the firmware between BIOS and UEFI. A node would then not "
         "boot, because Talos keeps only the boot loader for its original firmware. If that "
         f"happens, the rollout stops at that node: set the type back to {old} and run `pulumi up`"
         f"{avoid if generation_setting else ''}"

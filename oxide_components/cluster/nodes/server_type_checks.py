@@ -11,7 +11,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.hetzner.client import ERRORS, is_permanent
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.cluster.hetzner.firmware import firmware_warning
-from oxide_components.cluster.run_data.caches import Outages
+from oxide_components.cluster.run_data.caches import Outages, Reported
 from oxide_components.cluster.scheduling import advice
 from oxide_components.cluster.scheduling.forecast import Change, Forecast
 from oxide_components.cluster.scheduling.refusals import LeftBehindError
@@ -86,7 +86,7 @@ def warn_of_firmware(node: NodeInputs, old: str, new: str) -> None:
     """Warn if the new type may switch between BIOS and UEFI, so that the server cannot boot."""
     generation = None if node.is_control_plane else _generation(node)
     if risk := firmware_warning(old, new, generation):
-        log_warning(node.urn, f"{node.node_name}: {risk}")
+        Reported.of(node).warn_once(node.urn, risk)
 
 
 def obstacles(

@@ -5,6 +5,8 @@ from dataclasses import dataclass, field
 
 from hcloud.servers import BoundServer
 
+from oxide_components.common.process.progress import log_warning
+
 from .cluster_data import ClusterData
 
 
@@ -39,3 +41,13 @@ class Reported(ClusterData):
     repairs: set[str] = field(default_factory=set)
     """Node names."""
     deleted_servers: set[int] = field(default_factory=set)
+    _warnings: set[str] = field(default_factory=set)
+    _lock: threading.Lock = field(default_factory=threading.Lock)
+
+    def warn_once(self, urn: str | None, text: str) -> None:
+        """Log a warning that is the same for many nodes, unless this run already has."""
+        with self._lock:
+            is_new = text not in self._warnings
+            self._warnings.add(text)
+        if is_new:
+            log_warning(urn, text)

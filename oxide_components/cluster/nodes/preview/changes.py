@@ -33,7 +33,7 @@ from oxide_components.cluster.nodes.steps import (
     steps,
 )
 from oxide_components.cluster.nodes.view import NodeView
-from oxide_components.cluster.run_data.caches import Outages
+from oxide_components.cluster.run_data.caches import Outages, Reported
 from oxide_components.common.facts.image_factory import EMPTY_SCHEMATIC
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.common.process.progress import log_warning
@@ -129,7 +129,7 @@ def _config_text(
             "the manifests have changed. Talos creates their new objects, but does not update "
             "objects that already exist. Update those with `kubectl apply`"
         )
-        log_warning(node.urn, text)
+        Reported.of(node).warn_once(node.urn, text)
     for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
     noticed = [key for key in keys if not is_unnoticed([key])]
     description = summary(list(dict.fromkeys([*for_reboot, *noticed]))) if noticed else ""
@@ -156,10 +156,10 @@ def _warn_of_encryption(node: NodeInputs, applied: str, wanted: str) -> bool:
 def warn_of_type_change(node: NodeInputs, config: str) -> None:
     """Warn if the disk's key depends on the server's UUID, which may change with the type."""
     if depends_on_uuid(config):
-        log_warning(
+        Reported.of(node).warn_once(
             node.urn,
-            f"{node.node_name} may be unable to unlock its disk after the type change. The disk's "
+            "an encrypted node may be unable to unlock its disk after the type change. The disk's "
             "key is derived from the server's UUID, and it is untested whether Hetzner keeps the "
-            "UUID. If the node does not come back, see docs/talos.md, 'Changing the type of an "
+            "UUID. If a node does not come back, see docs/talos.md, 'Changing the type of an "
             "encrypted node'",
         )
