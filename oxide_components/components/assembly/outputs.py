@@ -20,7 +20,10 @@ from .summary import print_summary, what_next, with_removals
 
 
 def set_outputs(
-    cluster: Assembly, versions: RunningVersions, after: Sequence[pulumi.Resource]
+    cluster: Assembly,
+    versions: RunningVersions,
+    after: Sequence[pulumi.Resource],
+    last: pulumi.Resource,
 ) -> None:
     """Set `join` and `outputs` of the `ControlPlane`, and log the summary at the end of the run."""
     config = cluster.config
@@ -46,4 +49,6 @@ def set_outputs(
         account = cluster.account.with_environment()
         temporary = partial(temporary_cidrs, account, stack_label(), config.cluster_name)
         warn_of_new_address(cluster.identity.admin_cidrs, temporary, config.form)
-    print_summary(config.cluster_name, cluster.nodes, plane.outputs, after, cluster.scope.parent)
+    print_summary(
+        config.cluster_name, cluster.nodes, plane.outputs, after, cluster.scope.parent, last=last
+    )

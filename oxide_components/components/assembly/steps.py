@@ -62,4 +62,4 @@ def declare_cluster(
     guard = declare_destroy_guard(cluster, after=[*last, *rotation_pass])
     in_cluster.offer_to_applications(cluster, updates=[*updated, *rotation_pass], last=guard)
     log_warnings(cluster, last=guard)
-    set_outputs(cluster, versions, after=updated)
+    set_outputs(cluster, versions, after=updated, last=guard)

@@ -1,8 +1,9 @@
 """
-Logs the summary at the end of a run: the node counts, the versions, and the command that sets up
-kubectl and talosctl.
+Logs the summary at the end of a run: the node counts, the versions, and, if the cluster has new
+credentials or addresses, the command that sets up kubectl and talosctl.
 """
 
+import hashlib
 import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -12,7 +13,8 @@ from pulumi.runtime import get_root_resource
 
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
-from oxide_components.engine.component import none_if_skipped, none_if_unknown
+from oxide_components.engine.component import apply_all, none_if_skipped, none_if_unknown
+from oxide_components.engine.history import previous_history
 from oxide_components.errors import counted, listed
 from oxide_components.messages.own_command import command
 from oxide_components.settings.policy import never_failing
@@ -24,27 +26,45 @@ def print_summary(
     outputs: Mapping[str, Any],
     finished: Sequence[pulumi.Resource],
     parent: pulumi.Resource,
+    *,
+    last: pulumi.Resource,
 ) -> None:
-    """Log the node counts and versions of a cluster once the resources in `finished` are done."""
+    """
+    Log the node counts and versions of a cluster once the resources in `finished` are done.
+
+    The history of `last` has the `access_entry` of the last successful update.
+    """
     kubeconfig = outputs["kubeconfig"]
     # Use `apply` to delay the check until the program has exported its outputs.
     pulumi.Output.from_input(name).apply(lambda _: _warn_of_lost_outputs(name, kubeconfig, parent))
     if pulumi.runtime.is_dry_run():
         return
 
-    def tell(known: Sequence[Any]) -> None:
-        running, server_ids, *_ = known
+    async def tell(running: Mapping[str, str], server_ids: Sequence[str | None], *_: str) -> None:
         # With `--target`, the engine can skip the creation of servers.
         roles = [node["role"] for node, id_ in zip(nodes, server_ids, strict=True) if id_]
         planes = roles.count(ROLE_CONTROL_PLANE)
         size = f"{counted(planes, 'control plane')} and {counted(len(roles) - planes, 'worker')}"
         versions = "Talos {talos}, Kubernetes {kubernetes}, Cilium {cilium}".format_map(running)
         pulumi.log.info(f"{name}: {size}, {versions}", parent)
-        # Repeat the stack output `whatNext` here, because `--suppress-outputs` hides it.
-        pulumi.log.info(f"To use kubectl and talosctl, run: {_access(kubeconfig)}", parent)
+        entry = await access_entry(kubeconfig, outputs["talosconfig"]).future()
+        if entry not in await previous_history(last):
+            # Repeat the stack output `whatNext` here, because `--suppress-outputs` hides it.
+            pulumi.log.info(f"To use kubectl and talosctl, run: {_access(kubeconfig)}", parent)
 
     ids = none_if_skipped([node["server"].id for node in nodes])
-    pulumi.Output.all(outputs["versions"], ids, *(step.urn for step in finished)).apply(tell)
+    apply_all(tell, outputs["versions"], ids, *(step.urn for step in finished))
+
+
+def access_entry(
+    kubeconfig: pulumi.Output[str], talosconfig: pulumi.Output[str]
+) -> pulumi.Output[str]:
+    """Return an entry for the history that changes with the files of `oxide access`."""
+
+    def entry(*configs: str) -> str:
+        return f"access:{hashlib.sha256(ascii(configs).encode()).hexdigest()[:16]}"
+
+    return apply_all(entry, kubeconfig, talosconfig)
 
 
 def what_next(kubeconfig: pulumi.Output[str]) -> pulumi.Output[str]:

@@ -28,6 +28,7 @@ from oxide_components.settings.policy import fingerprint, fingerprints, judge, v
 
 from .context import Assembly
 from .default_provider import default_provider_warnings
+from .summary import access_entry
 from .unread_settings import warn_of_unread_settings
 
 
@@ -52,10 +53,12 @@ def unmet_needs(config: ClusterConfig) -> pulumi.Input[str]:
 
 
 def last_history(cluster: Assembly) -> pulumi.Input[str]:
+    plane = cluster.control_plane
     return apply_all(
-        lambda first, late: " ".join([first, *fingerprints(late)]),
+        lambda first, late, access: " ".join([first, *fingerprints(late), access]),
         first_history(cluster.config),
         cluster.late_warnings,
+        access_entry(plane.kubeconfig, plane.talosconfig),
     )
 
 

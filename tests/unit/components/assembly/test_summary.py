@@ -3,7 +3,8 @@
 import pulumi
 import pytest
 
-from oxide_components import Cluster
+from oxide_components import Cluster, testing
+from oxide_components.engine.history import PREVIOUS_HISTORY
 from tests.support.recording import record
 
 SMALL = {"control_planes": 1, "workers": 2, "admin_cidrs": ["203.0.113.7/32"]}
@@ -57,3 +58,27 @@ def test_overwriting_the_outputs_of_another_cluster_gets_a_warning(messages: lis
     (warning,) = (text for text in messages if "another cluster" in text)
     assert "does not find blue" in warning
     assert '`pulumi.export("blue", cluster.outputs)`' in warning
+
+
+@pytest.mark.parametrize(
+    ("change", "is_shown"),
+    [
+        ({}, False),
+        ({"workers": 3}, False),
+        ({"control_planes": 3}, True),
+        ({"api_hostname": "api.example.com"}, True),
+    ],
+)
+def test_a_later_update_names_the_command_only_if_its_files_change(
+    messages: list[str], change: dict[str, object], is_shown: bool
+) -> None:
+    first = testing.run(lambda: Cluster("blue", SMALL))
+    history = first.named("blue-destroy-guard").inputs["history"]
+    assert any("To use kubectl" in text for text in messages)
+    messages.clear()
+
+    mocks = testing.Mocks({PREVIOUS_HISTORY: {"history": history}})
+    testing.run(lambda: Cluster("blue", SMALL | change), mocks=mocks)
+
+    assert any(text.startswith("blue: ") for text in messages)
+    assert any("To use kubectl" in text for text in messages) == is_shown
