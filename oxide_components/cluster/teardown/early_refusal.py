@@ -19,7 +19,7 @@ from oxide_components.engine.command_line import EngineCommand, engine_command
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
-from .obstacles import DestroyGuardProps, destroy_refusal, with_state_advice
+from .obstacles import DestroyGuardProps, OwnObjects, destroy_refusal
 from .own_providers import own_provider_refusal
 
 
@@ -45,7 +45,10 @@ def _check_guard(command: EngineCommand, state: StackState, provider_urn: str, r
     if guard is None:
         return
     # Components and providers have no provider, and their deletion loses nothing.
-    has_unguarded = any(resource.provider for resource in state.unguarded_by(guard.urn))
+    types = {resource.type for resource in state.unguarded_by(guard.urn) if resource.provider}
+    has_objects = any(type_token.startswith("kubernetes:") for type_token in types)
+    run.shared(OwnObjects, guard.urn).were_absent = not has_objects
+    has_unguarded = bool(types)
     will_refresh = _refreshes(command)
     if not (has_unguarded or will_refresh):
         return
@@ -53,7 +56,7 @@ def _check_guard(command: EngineCommand, state: StackState, provider_urn: str, r
     if not refusal and (props := guard.readable_props(DestroyGuardProps, run)):
         refusal = destroy_refusal(props, state, is_forecast=True, will_refresh=will_refresh)
     if refusal:
-        raise OxideError(with_state_advice(refusal, state, guard.urn))
+        raise OxideError(refusal)
 
 
 def _refreshes(command: EngineCommand) -> bool:

@@ -1,7 +1,7 @@
 """Finds what would make a destroy fail halfway, or lose data. It asks only Hetzner."""
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from hcloud.load_balancers import BoundLoadBalancer
@@ -320,10 +320,20 @@ def destroy_refusal(
     return "\n  ".join([*reasons, end])
 
 
-def with_state_advice(refusal: str, state: StackState, guard_urn: str) -> str:
+@dataclass
+class OwnObjects:
+    """The program's Kubernetes objects that a destroy handles before it reaches a guard."""
+
+    were_absent: bool = False
+    """Whether the destroy began without any. False if unknown, as in an update."""
+
+
+def with_state_advice(refusal: str, state: StackState, props: DestroyGuardProps) -> str:
     """Add the way back for a program's Kubernetes objects, which Pulumi may have dropped."""
+    guard_urn = props.urn or ""
     types = {resource.type for resource in state.unguarded_by(guard_urn)}
-    if state.resources and naming.KUBERNETES_PROVIDER not in types:
+    has_no_provider = bool(state.resources) and naming.KUBERNETES_PROVIDER not in types
+    if has_no_provider or props.run.shared(OwnObjects, guard_urn).were_absent:
         return refusal
     return (
         f"{refusal}\n  Only if Pulumi lists your Kubernetes objects as deleted, although the "

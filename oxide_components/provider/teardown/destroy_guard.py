@@ -65,7 +65,7 @@ class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
         if not refusal and (cleanup := state.sibling(props.urn, CleanupRecord)):
             refusal = withdrawn_deletion_refusal(cleanup, state, props.run)
         if refusal:
-            raise OxideError(with_state_advice(refusal, state, props.urn or ""))
+            raise OxideError(with_state_advice(refusal, state, props))
 
 
 class DestroyGuard(Resource[DestroyGuardProps], life_cycle=DestroyGuardLifeCycle):

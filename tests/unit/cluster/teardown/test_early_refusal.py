@@ -12,8 +12,8 @@ from lab.hetzner.settings import Settings
 from lab.hetzner.testing import TOKEN, running
 from oxide_components.clients.hetzner import api
 from oxide_components.clients.hetzner.account import Account
-from oxide_components.cluster.state.stack_objects import StackState
-from oxide_components.cluster.teardown.obstacles import with_state_advice
+from oxide_components.cluster.state.stack_objects import read_stack_state
+from oxide_components.cluster.teardown.obstacles import DestroyGuardProps, with_state_advice
 from oxide_components.common.facts.hetzner_limits import SERVICE_LABEL
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.formats.wire_values import SECRET_SIGNATURE
@@ -132,15 +132,34 @@ def test_excluding_a_protected_application_is_not_advised(stack):
     assert "--exclude-protected" not in stack.refusal()
 
 
-def test_an_obstacle_refuses_the_destroy_and_names_the_way_back(stack):
+def test_an_obstacle_refuses_the_destroy_before_anything_is_dropped(stack):
     wait_for_actions(stack.server.change_protection(delete=True, rebuild=True))
 
     assert "protected against deletion" in stack.refusal()
-    assert "#adopting-existing-objects" in stack.refusal("destroy --refresh")
+    assert stack.refusal("destroy --refresh").endswith("run the same command again")
 
 
-def test_the_way_back_is_named_if_the_state_is_unreadable():
-    assert "#adopting-existing-objects" in with_state_advice("refused", StackState(), GUARD)
+def _late_refusal(stack):
+    props = DestroyGuardProps(
+        cluster_name="lab", network_id="1", subnets=(), pools=(), stack="", urn=GUARD, run=stack.run
+    )
+    return with_state_advice("refused", read_stack_state(GUARD), props)
+
+
+@pytest.mark.parametrize("has_objects", [False, True])
+def test_the_guard_names_the_way_back_only_if_objects_may_have_been_dropped(stack, has_objects):
+    if not has_objects:
+        stack.resources.remove(stack.namespace)
+    assert stack.refusal() == ""
+
+    assert ("#adopting-existing-objects" in _late_refusal(stack)) == has_objects
+
+
+def test_the_way_back_is_named_if_the_state_is_unreadable(stack):
+    stack.resources.clear()
+    assert stack.refusal() == ""
+
+    assert "#adopting-existing-objects" in _late_refusal(stack)
 
 
 def test_a_server_that_the_destroy_deletes_is_no_obstacle(stack):
