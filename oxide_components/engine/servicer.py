@@ -25,6 +25,7 @@ from oxide_components.common.process.progress import (
     is_interrupted,
     log_warning,
     word_with,
+    working_on,
 )
 from oxide_components.errors import Form, OxideError
 
@@ -71,12 +72,14 @@ def _in_thread(method: Callable[[Servicer, LifeCycle[Any], Any], Any]) -> Any:
 
     def with_outcome(self: Servicer, life_cycle: LifeCycle[Any], request: Any) -> Any:
         outcome = "failed"
+        urn = getattr(request, "urn", "")
         try:
-            response = method(self, life_cycle, request)
+            with working_on(urn):
+                response = method(self, life_cycle, request)
             outcome = "done"
             return response
         finally:
-            end_progress(getattr(request, "urn", ""), outcome)
+            end_progress(urn, outcome)
 
     async def answer(self: Servicer, request: Any, context: Any) -> Any:
         loop = asyncio.get_running_loop()

@@ -10,6 +10,7 @@ from requests import RequestException, Response
 
 from oxide_components.clients.downloads import internet_session, is_untrusted
 from oxide_components.common.private_names import require
+from oxide_components.common.process.progress import delay_notice
 
 from .clock import set_clock
 from .responses import MISSING_FIELD, add_servers_of_volumes, payload_of, require_fields
@@ -148,22 +149,34 @@ def hetzner_client(
             raise APIException("unauthorized", reason, None)
         end = common_end if in_all else time.monotonic() + timeout
         pause = _FIRST_PAUSE
-        while True:
-            left = max(end - time.monotonic(), 0.1)
-            try:
-                limited = {"timeout": min(left, 30.0), **options}
-                return _answer(session.request(method, f"{endpoint}{url}", **limited), client)
-            except (APIException, RequestException) as error:
-                if is_permanent(error) or given_up() or time.monotonic() + pause >= end:
-                    raise
-            time.sleep(pause)
-            pause = min(2 * pause, _LONGEST_PAUSE)
+        with delay_notice() as report:
+            while True:
+                left = max(end - time.monotonic(), 0.1)
+                try:
+                    limited = {"timeout": min(left, 30.0), **options}
+                    return _answer(session.request(method, f"{endpoint}{url}", **limited), client)
+                except (APIException, RequestException) as error:
+                    if is_permanent(error) or given_up() or time.monotonic() + pause >= end:
+                        raise
+                    report(_delay_reason(error))
+                time.sleep(pause)
+                pause = min(2 * pause, _LONGEST_PAUSE)
 
     # hcloud has no public way to set the retry policy or the CAs, or to wrap all requests.
     require("hcloud", client, "_client")
     require("hcloud", client._client, "request")
     client._client.request = request  # type: ignore[method-assign]
     return client
+
+
+def _delay_reason(error: Exception) -> str:
+    # The error's own text can differ with each attempt.
+    code = getattr(error, "code", None)
+    if code == "rate_limit_exceeded":
+        return "waiting for Hetzner's rate limit"
+    if code == "locked":
+        return "waiting for Hetzner to finish another action on the same object"
+    return f"retrying after Hetzner's error {code}" if code else "waiting for Hetzner to respond"
 
 
 def _answer(response: Response, client: Client) -> Any:

@@ -111,5 +111,6 @@ class NewAddress:
             answer = probe(self._node.machine)
             return answer is not None
 
+        self._node.report(f"checking whether {self._node.name} can pull images")
         comes_true(has_answer, PROBE_TIMEOUT, interval=2)
         return bool(answer)

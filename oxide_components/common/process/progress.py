@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -28,6 +29,9 @@ message. Such errors are normal while a node boots. This period is at most half 
 timeout.
 """
 
+_QUIET_SECONDS: Final = 10
+"""Seconds that a delay may last before `delay_notice` reports it."""
+
 
 @dataclass
 class _Destination:
@@ -43,8 +47,10 @@ class _Destination:
 
 _destination = _Destination()
 
-_in_progress: set[str | None] = set()
-"""URNs of the resources whose last message is a progress message."""
+_in_progress: dict[str | None, str] = {}
+"""The progress messages that Pulumi shows now, by URN."""
+
+_working_on: ContextVar[str | None] = ContextVar("working_on", default=None)
 
 _interrupted = threading.Event()
 _interrupted_at = float("-inf")
@@ -133,7 +139,37 @@ def end_progress(urn: str, outcome: str) -> None:
     """
     if urn in _in_progress:
         log_progress(urn, outcome)
-        _in_progress.discard(urn)
+        _in_progress.pop(urn, None)
+
+
+def working_on(urn: str) -> contextlib.AbstractContextManager[object]:
+    """Show the delays within the block next to this resource."""
+    return _working_on.set(urn)
+
+
+@contextlib.contextmanager
+def delay_notice() -> Iterator[Callable[[str], None]]:
+    """
+    Yield a function that says why a client is waiting, once the block has lasted a while.
+
+    The resource's earlier progress message returns after the block.
+    """
+    urn = _working_on.get()
+    earlier = _in_progress.get(urn)
+    quiet_until = time.monotonic() + _QUIET_SECONDS
+    shown = None
+
+    def report(reason: str) -> None:
+        nonlocal shown
+        if reason != shown and time.monotonic() >= quiet_until:
+            log_progress(urn, f"{reason} ({earlier})" if earlier else reason)
+            shown = reason
+
+    try:
+        yield report
+    finally:
+        if shown and _destination.engine:
+            log_progress(urn, earlier or "no longer waiting")
 
 
 def log_info(urn: str | None, message: str) -> None:
@@ -168,7 +204,7 @@ def _log(urn: str | None, message: str, *, ephemeral: bool, severity: Any) -> No
     if _destination.engine is None:
         return
     if ephemeral:
-        _in_progress.add(urn)
+        _in_progress[urn] = message
     try:
         _destination.engine.Log(
             engine_pb2.LogRequest(

@@ -81,6 +81,7 @@ def _await_recovery(node: ManagedNode, seconds: float) -> None:
             return _down_reason(node, revival) is None
         return False
 
+    node.report(f"waiting for {node.name} to recover")
     if Do.APPLY in node.view.tried and comes_true(has_recovered, seconds):
         return
     is_api_silent = node.endpoint is not None and node.view.is_registered is None

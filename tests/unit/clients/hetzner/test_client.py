@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import MagicMock, patch
 
 import pytest
 from hcloud import APIException, Client
@@ -14,6 +14,8 @@ from requests import Session
 
 from oxide_components.clients.hetzner import api, client
 from oxide_components.clients.hetzner.client import hetzner_client
+from oxide_components.common.process import progress
+from tests.support.fakes.clock import Clock
 from tests.support.fakes.servers.serving import serving
 
 TOKEN = "planted"
@@ -178,3 +180,33 @@ def test_a_retry_is_advised_for_an_outage_but_not_for_a_rejected_token(
 def test_a_read_only_token_is_named_as_the_cause(code):
     with pytest.raises(api.AccessError, match="Read & Write"), api.explained("prod"):
         raise APIException(code, "not permitted", None)
+
+
+@pytest.mark.parametrize(
+    ("status", "code", "reason"),
+    [
+        (429, "rate_limit_exceeded", "waiting for Hetzner's rate limit"),
+        (423, "locked", "waiting for Hetzner to finish another action on the same object"),
+        (503, "unavailable", "retrying after Hetzner's error unavailable"),
+    ],
+)
+@pytest.mark.parametrize("failures", [2, 15])
+def test_only_a_long_delay_is_shown_next_to_its_resource(
+    monkeypatch: pytest.MonkeyPatch, status: int, code: str, reason: str, failures: int
+) -> None:
+    clock = Clock()
+    for module in (client, progress):
+        monkeypatch.setattr(
+            module, "time", MagicMock(sleep=clock.sleep, monotonic=lambda: clock.now)
+        )
+    engine = MagicMock()
+    monkeypatch.setattr(progress._destination, "engine", engine)
+    monkeypatch.setattr(progress, "_in_progress", {"volume": "deleting"})
+    hetzner = FakeHetzner(*[(status, error_body(code))] * failures, (200, LOCATIONS))
+
+    with client_for(hetzner, timeout=120) as cloud, progress.working_on("volume"):
+        cloud.locations.get_list()
+
+    shown = [(call.args[0].urn, call.args[0].message) for call in engine.Log.call_args_list]
+    expected = [("volume", f"{reason} (deleting)"), ("volume", "deleting")]
+    assert shown == (expected if failures > 2 else [])
