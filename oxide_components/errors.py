@@ -188,7 +188,8 @@ class Problem:
             command = ""
         setting = without_credentials(self.setting)
         statement = f"{self.value} {self.reason}" if self.value else self.reason
-        line = f"{self.namespace or namespace}:{setting}: {statement}; {spelled(self.fix)}{command}"
+        fix = f"; {spelled(self.fix)}" if self.fix else ""
+        line = f"{self.namespace or namespace}:{setting}: {statement}{fix}{command}"
         return "".join(c if c.isprintable() else c.encode("unicode_escape").decode() for c in line)
 
 

@@ -40,6 +40,8 @@ type _SettingsTest = Callable[[Settings], object]
 type Comparison = Callable[[Any, Any], str | None]
 """Takes an input's old and new value. Returns the value to show if the protection is lost."""
 
+_WITH_PATCHES: Final = "false, together with the changed patches,"
+
 
 @dataclass(frozen=True)
 class Protection:
@@ -48,7 +50,8 @@ class Protection:
     """The resource types that record the protection, and the name of the input."""
     compare: Comparison
     effect: str
-    fix: str = "set it to true"
+    fix: str = ""
+    """Empty for a switch that users can only have turned off on purpose, by its name."""
     shows_input: bool = False
     """Whether `compare` returns a part of the input, which may be a secret."""
     is_on: _SettingsTest = lambda _: False
@@ -95,7 +98,7 @@ def _config_result(*parts: IsOn) -> Comparison:
                 continue
             if is_on(documents_of(before.patches)) and not is_on(documents_of(after.patches)):
                 was_set = is_on(documents_of(before.own_patches))
-                return "false" if was_set else "false, together with the changed patches,"
+                return "false" if was_set else _WITH_PATCHES
         return None
 
     return compare
@@ -236,7 +239,6 @@ PROTECTIONS: Final = (
         _HELM_VALUES,
         _deleting_class,
         "turns off the retention of new volumes, which are then deleted together with their PVCs",
-        _RESTORE,
     ),
     Protection(
         "deletionProtection",
@@ -250,7 +252,6 @@ PROTECTIONS: Final = (
         (_CLEANUP, "delete_volumes"),
         _switch(lambda deletes: not deletes, "true"),
         "lets `pulumi destroy` delete the volumes of all PVCs",
-        "set it to false",
         is_on=lambda settings: not settings.delete_volumes,
     ),
     Protection(
@@ -302,7 +303,6 @@ PROTECTIONS: Final = (
         (("hcloud:index/loadBalancerNetwork:LoadBalancerNetwork",), "enablePublicInterface"),
         _switch(lambda is_public: not is_public, "public"),
         "opens the Kubernetes API to the internet",
-        "set it to private",
     ),
     Protection(
         "firewall.workerPorts",
@@ -369,7 +369,7 @@ def reminders(lost: Collection[str]) -> Iterator[str]:
 
 
 def _warning(protection: Protection, value: str) -> str:
-    fix = protection.fix
-    if protection is not _FIRST_WORKER:
+    fix = "set it to true" if value is _WITH_PATCHES else protection.fix
+    if fix and protection is not _FIRST_WORKER:
         fix = f"if that is not intended, {fix}"
     return Problem(protection.setting, value, protection.effect, fix).text()

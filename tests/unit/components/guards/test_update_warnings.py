@@ -173,6 +173,19 @@ def test_only_turning_a_protection_off_is_a_warning(preview: Preview, setting: s
     assert preview.of_update(unprotected.inputs, protected) == []
 
 
+@pytest.mark.parametrize(
+    ("setting", "is_named"),
+    [("deletionProtection", True), ("deleteVolumes", True), ("backup.bucket", False)],
+)
+def test_only_a_change_that_can_be_a_slip_gets_the_way_back(
+    preview: Preview, setting: str, is_named: bool
+) -> None:
+    (warning,) = preview.of_change(*CHANGES[setting])
+
+    assert ("; if that is not intended, " in warning) != is_named
+    assert not warning.rstrip().endswith(";")
+
+
 def test_switching_the_kind_of_encryption_causes_no_warning(preview: Preview) -> None:
     before = {"cilium.encryption": "wireguard"}
     after = {"cilium.encryption": "ipsec"}
