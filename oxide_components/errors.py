@@ -23,7 +23,9 @@ MIGRATION: Final = (
 )
 
 _HUMP = re.compile(r"(?<=[a-z0-9])([A-Z])")
-_OWN_NAMES = re.compile(r"^.*?(?= |(?:^|\.)(?:labels|annotations|values)\b|(?<=hetznerLabels)|$)")
+_OWN_NAMES = re.compile(
+    r"^.*?(?= |(?:^|\.)(?:labels|annotations|values)\b|(?<=hetznerLabels)|(?<=extraArgs)|$)"
+)
 """
 Matches the beginning of a setting's path, as far as it consists of names that Oxide defines.
 

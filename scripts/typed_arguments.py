@@ -18,7 +18,7 @@ from oxide_components.settings.schema.declaration import (
     unwrapped,
     without_pages,
 )
-from oxide_components.settings.schema.kinds import Id, ImageReference, Patch, PortRange
+from oxide_components.settings.schema.kinds import FlagValues, Id, ImageReference, Patch, PortRange
 from oxide_components.settings.schema.settings import Settings
 
 MODULE = Path(__file__).parents[1] / "oxide_components/components/arguments/typed_arguments.py"
@@ -138,6 +138,8 @@ def _plain_type(kind: Any, notes: tuple[Any, ...], written: dict[str, str]) -> s
         return f"Literal[{', '.join(map(repr, inner))}]".replace("'", '"')
     if get_origin(kind) is tuple:
         return f"Sequence[{_type(inner[0], written)}]"
+    if kind == Mapping[str, FlagValues]:
+        return "Mapping[str, str | float | bool | Sequence[str | float]]"
     if get_origin(kind) is Mapping:
         return f"Mapping[str, {'Any' if inner[1] is Any else 'str'}]"
     return "str" if kind in (IPv4Address, IPv4Network) else cast(type, kind).__name__

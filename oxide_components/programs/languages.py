@@ -34,7 +34,7 @@ from oxide_components.settings.schema.declaration import (
     unwrapped,
     without_pages,
 )
-from oxide_components.settings.schema.kinds import ImageReference, PortRange
+from oxide_components.settings.schema.kinds import FlagValues, ImageReference, PortRange
 from oxide_components.settings.schema.settings import Patch, Settings, WorkerPoolConfig
 
 _ANY: Final = {"$ref": "pulumi.json#/Any"}
@@ -166,8 +166,8 @@ def _default(setting: Setting) -> str:
 
 
 def _type(hint: Any, types: dict[str, Any], setting: Setting | None = None) -> dict[str, Any]:
-    if hint == Patch:
-        # A patch can be a string or a mapping.
+    if hint in (Patch, FlagValues):
+        # A patch can be a string or a mapping, and a flag any scalar or a list.
         return dict(_ANY)
     kind, _, notes = unwrapped(hint)
     inner = get_args(kind)

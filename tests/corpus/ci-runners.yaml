@@ -2,6 +2,14 @@
 config:
   prod:workers: 1
   prod:addons: {cloudController: true, metricsServer: true}
+  prod:autoscaler:
+    extraArgs:
+      scale-down-unneeded-time: 30m
+      scale-down-utilization-threshold: 0.30
+      ignore-daemonsets-utilization: true
+      expendable-pods-priority-cutoff: -1
+      expander: least-nodes,least-waste
+      status-taint: [example.com/busy, example.com/paused]
   prod:talos:
     extensions: [siderolabs/gvisor]
   prod:workerPools:

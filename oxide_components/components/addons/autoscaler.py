@@ -24,7 +24,7 @@ from oxide_components.common.facts.security_contexts import CONFINED, UNPRIVILEG
 from oxide_components.common.facts.versions import CLUSTER_AUTOSCALER_IMAGE
 from oxide_components.engine.component import apply_all
 from oxide_components.settings.cluster_config import ClusterConfig
-from oxide_components.settings.schema.settings import WorkerPoolConfig
+from oxide_components.settings.schema.settings import WorkerPoolConfig, flag_name
 
 from . import objects
 from .credentials import Credentials, fingerprint
@@ -306,12 +306,22 @@ def _local_storage_flag(groups: Sequence[NodeGroup]) -> pulumi.Output[str]:
     return flags.apply(lambda found: f"--skip-nodes-with-local-storage={str(any(found)).lower()}")
 
 
+def _extra_flags(config: ClusterConfig) -> list[str]:
+    """Return the user's flags, sorted so that reordering them does not restart the pod."""
+    given = config.autoscaler.extra_args
+    keys = sorted(given, key=flag_name)
+    flags = [f"--{flag_name(key)}={value}" for key in keys for value in given[key]]
+    # Kubernetes would replace `$(HCLOUD_TOKEN)` with the token. It reads `$$` as `$`.
+    return [flag.replace("$", "$$") for flag in flags]
+
+
 def _pod(
     config: ClusterConfig,
     groups: Sequence[NodeGroup],
     environment: Mapping[str, Any],
     credentials: Credentials,
 ) -> dict[str, Any]:
+    extra_flags = _extra_flags(config)
     container = {
         "name": NAME,
         "image": CLUSTER_AUTOSCALER_IMAGE,
@@ -326,6 +336,7 @@ def _pod(
             f"--startup-taint={NETWORK_NOT_READY}",
             *(["--expander=priority,least-waste"] if _has_fallbacks(groups) else []),
             *_limit_flags(config, groups),
+            *extra_flags,
             *(f"--nodes={option}" for g in groups for option in (g.option, *g.fallback_options)),
         ],
         "env": [
@@ -337,6 +348,9 @@ def _pod(
         "securityContext": {**CONFINED, "runAsNonRoot": True},
         "volumeMounts": [{"name": "config", "mountPath": "/config", "readOnly": True}],
     }
+    if extra_flags:
+        # Put the end of the log into the pod's status, where the wait finds a rejected flag.
+        container["terminationMessagePolicy"] = "FallbackToLogsOnError"
     return {
         **objects.ON_CONTROL_PLANES,
         "serviceAccountName": NAME,

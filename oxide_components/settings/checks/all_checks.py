@@ -24,6 +24,7 @@ from . import (
     version_skew,
     worker_pools,
 )
+from .autoscaler_flags import autoscaler_flag_problems
 from .catalogue_checks import catalogue_problems
 from .cilium_encryption import cilium_encryption_problems
 from .fallback_types import fallback_problems
@@ -49,6 +50,7 @@ def problems(
     checks: list[Callable[[Settings], Iterator[Problem]]] = [
         _parity_problems,
         worker_pools.pool_problems,
+        autoscaler_flag_problems,
         lambda settings: hetzner_label_problems("hetznerLabels", settings.hetzner_labels),
         partial(pool_layout.location_problems, offered=catalogue.locations if catalogue else None),
         pool_layout.quorum_warning,

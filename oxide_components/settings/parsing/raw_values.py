@@ -26,6 +26,7 @@ from oxide_components.settings.schema.declaration import (
     NEVER_SHOWN,
     NUMBER,
     PATH,
+    UNSPLIT,
     Setting,
 )
 
@@ -123,6 +124,9 @@ def _split(text: str, entry: Setting) -> Any:
     if ANY_TYPE in entry.notes:
         # The items are machine config patches. Never split one at its commas or whitespace.
         return value if isinstance(value := structure(text), list) else [text]
+    if UNSPLIT in entry.notes:
+        is_list = text.startswith("[") and isinstance(structure(text), list)
+        return structure(text) if is_list else text
     has_no_text_form = entry.members and not hasattr(entry.type, "typed")
     if has_no_text_form or re.match(r"\s*(\[|\{|- )", text):
         return structure(text)
@@ -137,8 +141,17 @@ def _as_mapping(value: Any, entry: Setting) -> Any:
         # Accept kubectl's syntax: a=b,c=d.
         pairs = value if isinstance(value, list) else re.split(_SEPARATOR, value)
         if all(isinstance(pair, str) and "=" in pair for pair in pairs):
-            return dict(pair.split("=", 1) for pair in pairs)
+            return _from_pairs(pairs, entry)
     return value
+
+
+def _from_pairs(pairs: list[str], entry: Setting) -> dict[str, Any]:
+    """Convert `key=value` strings. If the mapping's values are lists, a key may be repeated."""
+    lists: dict[str, list[str]] = {}
+    for pair in pairs:
+        key, _, value = pair.partition("=")
+        lists.setdefault(key, []).append(value)
+    return lists if entry.kind == "array" else {key: values[-1] for key, values in lists.items()}
 
 
 def unquoted_date(value: Any, setting: Setting) -> ParseError | None:

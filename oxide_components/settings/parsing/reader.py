@@ -307,7 +307,7 @@ class Reader(Report):
             self.add(Problem(path, f"{len(value)} keys", reason, "use fewer", level=ONLY_NEW))
         entries = {}
         for name, inner in value.items():
-            if isinstance(inner, dict) and inner:
+            if isinstance(inner, dict) and inner and _is_scalar(setting.entry):
                 self.add(split_key(path, name, inner))
             elif inner is None and self.is_secret(path):
                 # Hide the key's name. YAML splits an unquoted secret at a comma, so the "key" may

@@ -70,6 +70,9 @@ ports, or if the setting's `Format` rejects the shortened value, as it does for 
 UNIQUE: Final = "unique"
 """Marks the item type of a list from which duplicate items are silently removed."""
 
+UNSPLIT: Final = "unsplit"
+"""Marks the item type of a list that takes a string with commas or whitespace as one item."""
+
 MAY_BE_EMPTY: Final = "may be empty"
 """Marks a string setting for which an empty string is a valid value that overrides the default."""
 

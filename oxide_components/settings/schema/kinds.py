@@ -33,7 +33,7 @@ from oxide_components.common.formats.spellings import (
 )
 from oxide_components.common.formats.user_files import public_key
 
-from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, Between, Format
+from .declaration import ANY_TEXT, ANY_TYPE, NUMBER, PATH, UNIQUE, UNSPLIT, Between, Format
 
 _DASH: Final = r"\s*(?:[-:\u2010-\u2015\u2212]|\.\.|to)\s*"
 _DURATION: Final = (
@@ -273,6 +273,8 @@ PortNumber = Annotated[int, _port_number, UNIQUE]
 PortRange = Annotated[str, _port_range, NUMBER]
 LabelValue = Annotated[str, _LABEL_VALUE]
 AnyText = Annotated[str, ANY_TEXT]
+FlagValues = tuple[Annotated[str, ANY_TEXT, NUMBER, UNSPLIT], ...]
+"""The values of a command-line flag. Users write one string, number or boolean, or a list."""
 Path = Annotated[str, PATH]
 Effect = Annotated[str, _EFFECT]
 Role = Literal["controlPlane", "worker", "all"]

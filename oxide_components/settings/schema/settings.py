@@ -284,6 +284,23 @@ class RolloutSettings(SettingsGroup):
     """
 
 
+def flag_name(key: str) -> str:
+    """Return the name of a flag without leading dashes. The autoscaler reads `_` as `-`."""
+    return key.replace("_", "-").lstrip("-")
+
+
+@dataclass(frozen=True, kw_only=True)
+class AutoscalerSettings(SettingsGroup):
+    """The cluster autoscaler, which all autoscaled pools share."""
+
+    extra_args: Mapping[str, kinds.FlagValues] = field(default_factory=dict)
+    """
+    Additional flags of the cluster autoscaler, such as `{scale-down-unneeded-time: 30m}`. A list
+    repeats its flag. Flags that Oxide sets or depends on are rejected (docs/scaling.md). A change
+    restarts the autoscaler.
+    """
+
+
 @dataclass(frozen=True, kw_only=True)
 class BackupSettings(SettingsGroup):
     """Backup and restore of etcd."""
@@ -399,6 +416,8 @@ class Settings(SettingsGroup):
     """
     worker_pools: Annotated[tuple[WorkerPoolConfig, ...], SECRET] = ()
     """Additional worker pools."""
+    autoscaler: AutoscalerSettings = AutoscalerSettings()
+    """The cluster autoscaler, which all autoscaled pools share."""
     placement_groups: bool = True
     """
     Whether servers join a placement group, which spreads up to ten servers of a pool over different
