@@ -48,6 +48,9 @@ config:
   workerPools:
     default: []
     description: Additional worker pools.
+  autoscaler:
+    default: {}
+    description: 'The cluster autoscaler, which all autoscaled pools share. Its keys: extraArgs.'
   placementGroups:
     default: true
     description: Whether servers join a placement group, which spreads up to ten servers of a pool over different hosts. If false, Hetzner has more hosts to choose from, but one host failure can stop several nodes. For new nodes only.

@@ -12,6 +12,7 @@ from pulumi import Input
 from .typed_arguments import (
     AddonsDict,
     AutoscaleDict,
+    AutoscalerDict,
     BackupDict,
     CredentialDict,
     ExtraRuleDict,
@@ -131,6 +132,11 @@ class ControlPlaneSettings(TypedDict, total=False):
     Server types to try, in order, if the type of a new server is sold out, such as `[cpx32]`. Each
     pool uses only the types with the same architecture as its own type and at least as much memory.
     A node keeps its fallback type as long as that type is in this list. Default: none.
+    """
+    autoscaler: AutoscalerDict
+    """
+    The cluster autoscaler, which all autoscaled pools share. Default: every key has its own
+    default.
     """
     placement_groups: bool | None
     """

@@ -92,6 +92,17 @@ class WorkerPoolDict(TypedDict, total=False):
     """
 
 
+class AutoscalerDict(TypedDict, total=False):
+    """The cluster autoscaler, which all autoscaled pools share."""
+
+    extra_args: Mapping[str, str | float | bool | Sequence[str | float]] | None
+    """
+    Additional flags of the cluster autoscaler, such as `{scale-down-unneeded-time: 30m}`. A list
+    repeats its flag. Flags that Oxide sets or depends on are rejected. A change restarts the
+    autoscaler.
+    """
+
+
 class ChartDict(TypedDict, total=False):
     """The source, version and additional values of a Helm chart."""
 
@@ -607,6 +618,8 @@ class ClusterDict(TypedDict, total=False):
     """
     worker_pools: Sequence[WorkerPoolDict] | None
     """Additional worker pools."""
+    autoscaler: AutoscalerDict
+    """The cluster autoscaler, which all autoscaled pools share."""
     placement_groups: bool | None
     """
     Whether servers join a placement group, which spreads up to ten servers of a pool over different
