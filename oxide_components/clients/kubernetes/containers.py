@@ -1,6 +1,9 @@
 """The containers of a pod or a pod template, and their states."""
 
+import re
 from typing import Final
+
+from oxide_components.common.facts.naming import CLUSTER_AUTOSCALER
 
 from .fields import (
     Fields,
@@ -22,6 +25,15 @@ _STARTING: Final = ("ContainerCreating", "PodInitializing")
 
 _WITH_SAFE_MESSAGE: Final = (*FAILED_PULLS, "CreateContainerConfigError")
 """The messages of other reasons can quote a container's command, environment or log."""
+
+_FLAG_ERROR: Final = re.compile(
+    r'unknown flag: --\S+|invalid argument ".*" for ".*" flag: .*'
+    r"|F\d{4} [\d:. ]+ flags\.go:\d+\] (?P<fatal>.*)"
+)
+"""
+Matches the last line of the cluster autoscaler's log if it rejects its flags. pflag prints the
+error after the usage text, and the autoscaler's own checks log a fatal error.
+"""
 
 
 class Mount(Fields):
@@ -93,6 +105,15 @@ class ContainerStatus(Fields):
         """The reason is Unknown if the container has ended with its node's reboot."""
         state = self.waiting or self.terminated
         return state is not None and state.reason not in ("", "Unknown", *_STARTING)
+
+    @property
+    def flag_error(self) -> str | None:
+        """Why the cluster autoscaler has rejected its flags. Unlike others, they are no secret."""
+        end = self.last_end
+        if self.name != CLUSTER_AUTOSCALER or end is None:
+            return None
+        match = _FLAG_ERROR.fullmatch(end.message.rstrip().rpartition("\n")[2])
+        return (match["fatal"] or match[0]) if match else None
 
     @property
     def failure(self) -> str | None:

@@ -71,6 +71,10 @@ def failure_of(pod: Pod) -> str | None:
     return pod.scheduling_failure or next(filter(None, failures), None)
 
 
+def flag_error_of(pod: Pod) -> str | None:
+    return next(filter(None, (container.flag_error for container in _suspects(pod))), None)
+
+
 def state_of(pod: Pod) -> str:
     if pod.is_terminating:
         return "Terminating"

@@ -9,6 +9,7 @@ from typing import Final
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.kubernetes.pod_status import (
     RECOVERY_TIME,
+    flag_error_of,
     headline,
     target_node,
 )
@@ -78,6 +79,7 @@ class RolloutWait:
         if not self._awaited:
             is_over = not self.remaining or now >= self._awaited_at + _CONTROLLER_DELAY
             return None if is_over else summary(self.remaining)
+        self._check_flags()
         self._awaited_at = now
         states = {obstacle.state for obstacle in self._awaited}
         if State.STARTING in states or State.FAILING not in states:
@@ -115,6 +117,19 @@ class RolloutWait:
             text = f"{obstacle.text} ({warning})"
             return replace(obstacle, state=State.FAILING, text=text, cause=warning)
         return obstacle
+
+    def _check_flags(self) -> None:
+        """Fail at once if the autoscaler rejects its flags, because no restart can succeed."""
+        for obstacle in self._awaited:
+            pod = obstacle.pod
+            # An old pod may have the flags that this update reverts.
+            if not pod or pod.is_terminating or pod.is_finished:
+                continue
+            if error := flag_error_of(pod):
+                raise OxideError(
+                    f"autoscaling has stopped, because pod {pod.name} rejects "
+                    f"autoscaler.extraArgs: {error}"
+                )
 
     def _check_deadlines(self, reason: str) -> None:
         now = time.monotonic()

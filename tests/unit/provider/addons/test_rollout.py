@@ -10,6 +10,7 @@ from oxide_components.cluster.addons import rollout, rollout_wait
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.process import progress
 from oxide_components.provider.addons.rollout import Rollout, RolloutBaseline
+from tests.support.autoscaler_flags import USAGE
 from tests.support.certificates import kubeconfig
 from tests.support.fakes.clock import Clock
 from tests.support.fakes.kubernetes.rolling_workloads import RollingWorkloads
@@ -76,6 +77,61 @@ def test_a_crashing_pod_is_named_at_once_and_without_its_log(cluster, clock, mon
         "Then run `pulumi up`"
     )
     assert progress_messages[0] == f"{pod.partition(': ')[2]}; waiting for pods: {pod}"
+
+
+def crash_with(cluster, log, container="cluster-autoscaler", **pod):
+    """Add a pod on node b whose status has the end of its log."""
+    cluster.pod("b", **pod)
+    end = {"terminated": {"exitCode": 2, "message": f"{log}\n"}}
+    status = {"name": container, "restartCount": 1, "state": {"waiting": {"reason": CRASH}}}
+    crashed = {"containerStatuses": [{**status, "lastState": end}]}
+    cluster.objects[f"{SYSTEM}/pods/addon-b"]["status"] = crashed
+
+
+@pytest.mark.parametrize(
+    ("before", "error"),
+    [
+        (USAGE, "unknown flag: --scale-down-time"),
+        (USAGE, 'invalid argument "5" for "--scan-interval" flag: time: missing unit in duration'),
+        ("F0109 18:50:47.123456       1 flags.go:266] ", "Failed to parse flags: wrong nodes"),
+    ],
+)
+def test_a_flag_that_the_autoscaler_rejects_fails_at_once_with_its_message(
+    cluster, clock, before, error
+):
+    cluster.workload("Deployment", "addon", 1)
+    crash_with(cluster, before + error)
+
+    assert error_of().startswith(
+        "autoscaling has stopped, because pod addon-b rejects autoscaler.extraArgs: "
+        f"{error}. For details, run `kubectl -n kube-system logs addon-b -c cluster-autoscaler`"
+    )
+    assert clock.now == 0
+
+
+@pytest.mark.parametrize(
+    ("container", "log"),
+    [
+        ("cilium-agent", "unknown flag: --planted"),
+        ("cluster-autoscaler", "F0109 18:50:47.123456       1 hetzner_manager.go:9] planted"),
+    ],
+)
+def test_other_logs_are_not_quoted(cluster, clock, container, log):
+    cluster.workload("Deployment", "addon", 1)
+    crash_with(cluster, log, container)
+
+    assert "planted" not in error_of()
+    assert clock.now == 300
+
+
+@pytest.mark.parametrize("state", [CRASH, "Terminating"])
+def test_the_pod_with_a_reverted_flag_does_not_fail_the_revert(cluster, clock, state):
+    cluster.workload("Deployment", "addon", 1)
+    cluster.pod("a")
+    crash_with(cluster, "unknown flag: --reverted", state=state, template="old", age=0)
+    clock.after(10, lambda: cluster.objects.pop(f"{SYSTEM}/pods/addon-b"))
+
+    assert Engine(Rollout).up(wanted())
 
 
 def test_the_log_of_a_crashing_agent_can_be_read_without_kubectl(cluster):
