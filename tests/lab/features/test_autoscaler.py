@@ -19,6 +19,7 @@ from tests.lab.helpers.autoscaler_stand_in import SCALE_DOWN_DISABLED, autoscale
 from tests.lab.helpers.availability import monitor_availability
 from tests.lab.helpers.node_lab import STEP_TIMEOUT, eventually
 from tests.lab.helpers.plan_comparison import DELETED, plan_of
+from tests.lab.helpers.rollouts import failed_up, temporary_settings
 from tests.lab.helpers.stacks import TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import running_versions
 from tests.support.soak import only_in_soak
@@ -193,6 +194,18 @@ def test_a_rejected_destroy_exits_and_keeps_every_resource(stack: Stack) -> None
     assert _available_replicas(stack) == 2
     stack.set("deletionProtection", "false")
     stack.up()
+
+
+@only_in_soak
+def test_an_unknown_flag_fails_the_update_until_it_is_reverted(stack: Stack) -> None:
+    with temporary_settings(stack, {"autoscaler.extraArgs.scale-down-time": "5m"}):
+        text = failed_up(stack)
+    stack.up()
+
+    assert "rejects autoscaler.extraArgs: unknown flag: --scale-down-time. " in text
+    pods = stack.kubectl("-n", "kube-system", "get", "pods", "-l", "app=cluster-autoscaler")
+    assert " Running " in pods
+    assert "CrashLoopBackOff" not in pods
 
 
 def test_idle_nodes_are_removed(stack: Stack) -> None:

@@ -8,7 +8,7 @@ fit a pool, as the official program does.
 
 The scaling policy is simplified: add a node while matching pods are pending, and remove one that
 has run only system pods for a moment. The tests therefore cover Oxide's integration, but not the
-autoscaler's own delays, options or startup.
+autoscaler's own delays or options. An unknown flag crashes the pod; values are not checked.
 
 If OXIDE_AUTOSCALER names the official program, it runs instead of the stand-in.
 """
@@ -47,6 +47,7 @@ from tests.lab.helpers.autoscaler_template import (
     template_from_node,
 )
 from tests.lab.helpers.stacks import Stack
+from tests.support.autoscaler_flags import unknown_flag_log
 
 SCALE_DOWN_DISABLED = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 
@@ -172,12 +173,36 @@ def _run(stack: Stack, ended: threading.Event, failures: list[str]) -> None:
 
 
 def _running_pod(stack: Stack) -> dict[str, Any] | None:
+    """Return the pod in which the program runs, and crash those in which it could not start."""
     selector = ("-n", "kube-system", "get", "pods", "-l", "app=cluster-autoscaler", "-o", "json")
     for pod in json.loads(stack.kubectl(*selector))["items"]:
         ready = [c["type"] for c in pod["status"].get("conditions", []) if c["status"] == "True"]
-        if "Ready" in ready and not pod["metadata"].get("deletionTimestamp"):
+        if "Ready" not in ready or pod["metadata"].get("deletionTimestamp"):
+            continue
+        if log := unknown_flag_log(pod["spec"]["containers"][0]["command"]):
+            _crash(stack, pod, log)
+        else:
             return dict(pod)
     return None
+
+
+def _crash(stack: Stack, pod: Mapping[str, Any], log: str) -> None:
+    """Report a crash like a kubelet, which quotes the log only if the container asks for it."""
+    (container,) = pod["spec"]["containers"]
+    end = {"exitCode": 2, "reason": "Error"}
+    if container["terminationMessagePolicy"] == "FallbackToLogsOnError":
+        end["message"] = log
+    crashed = {
+        "name": container["name"],
+        "image": container["image"],
+        "restartCount": 1,
+        "state": {"waiting": {"reason": "CrashLoopBackOff"}},
+        "lastState": {"terminated": end},
+    }
+    conditions = [{"type": kind, "status": "False"} for kind in ("Ready", "ContainersReady")]
+    patch = json.dumps({"status": {"conditions": conditions, "containerStatuses": [crashed]}})
+    name = pod["metadata"]["name"]
+    stack.kubectl("-n", "kube-system", "patch", "pod", name, "--subresource=status", "-p", patch)
 
 
 def _program_of(stack: Stack, pod: Mapping[str, Any]) -> Program:
