@@ -14,6 +14,18 @@ def main(arguments):
             volume = cloud.volumes.get_by_id(int(volume_id))
             key, value = label.split("=")
             volume.update(labels={**volume.labels, key: value})
+        case ["image", "list", "--selector", labels, "-o", "noheader", "-o", "columns=id"]:
+            for image in cloud.images.get_all(label_selector=labels):
+                print(image.id)
+        case ["image", "add-label", image_id, label]:
+            image = cloud.images.get_by_id(int(image_id))
+            key, value = label.split("=")
+            image.update(labels={**image.labels, key: value})
+        case ["image", "remove-label", image_id, key]:
+            image = cloud.images.get_by_id(int(image_id))
+            labels = dict(image.labels)
+            del labels[key]
+            image.update(labels=labels)
         case ["load-balancer", "add-label", "--overwrite", balancer_id, label]:
             balancer = cloud.load_balancers.get_by_id(int(balancer_id))
             key, value = label.split("=")
