@@ -44,6 +44,7 @@ PRINTED_BY_OTHERS = {
         "has a problem: configured Kubernetes cluster is unreachable",
         "no cached repo found",
     ],
+    "dill, which stores dynamic providers": ["co_lnotab"],
     "pip": ["requires a different Python"],
     "Helm": [
         "pending-upgrade",
