@@ -13,7 +13,7 @@ def commands_under(heading: str, page: str) -> list[str]:
     return re.findall(r"(?m)^    (\S.*)$", section.partition("\n#")[0])
 
 
-NEW, UP, ACCESS, GET_NODES = commands_under("A cluster at Hetzner", "README.md")
+NEW, UP, ACCESS, GET_NODES, *DESTROY = commands_under("A cluster at Hetzner", "README.md")
 
 YES = {r"(?s)Do you want to perform this \w+\?.*details": "yes"}
 

@@ -151,7 +151,7 @@ def test_the_command_that_diagnose_prints_finishes_the_scale_up(
 
 
 def test_the_documented_destroy_leaves_nothing(terminal: Terminal, stack: Stack) -> None:
-    for command in quick_start.commands_under("Destroying", "docs/destroy.md"):
+    for command in quick_start.DESTROY:
         terminal.run(command, YES)
 
     assert [
