@@ -116,7 +116,7 @@ test-go: vet ## Vet and test the lab's Go code
 	@cd lab && $(GO) test ./...
 	@cd lab/plugins/talos && $(GO) test ./...
 
-acceptance: venv ## Test a small cluster at the real Hetzner (costs about a euro; needs HCLOUD_TOKEN of an empty project)
+acceptance: venv ## Test a small cluster at the real Hetzner (billed; needs HCLOUD_TOKEN of an empty project)
 	@$(PYTHON) -m tests.acceptance
 
 bench: install ## Run the benchmarks (slow; needs an idle machine)
