@@ -58,8 +58,8 @@ class CiliumModes(SettingsGroup):
     """
     encryption: Encryption | None = None
     """
-    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`,
-    but an unencrypted cluster from Oxide 0.14 or older stays unencrypted. A change restarts Cilium.
+    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`
+    for a new cluster. A change restarts Cilium.
     """
     hubble: Hubble = "metrics"
     """

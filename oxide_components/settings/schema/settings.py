@@ -211,8 +211,8 @@ class TalosSettings(SettingsGroup):
     disk_encryption: bool | None = None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID (docs/talos.md). Default: true, except for a partition that a patch gives its own keys,
-    and an unencrypted cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
+    UUID (docs/talos.md). Default: true for a new cluster, except for a partition that a patch gives
+    its own keys. For new nodes only.
     """
     workload_isolation: bool | None = None
     """
