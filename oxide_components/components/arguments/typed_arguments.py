@@ -189,8 +189,8 @@ class CiliumDict(ChartDict, total=False):
     """
     encryption: Literal["none", "wireguard", "ipsec"] | None
     """
-    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`,
-    but an unencrypted cluster from Oxide 0.14 or older stays unencrypted. A change restarts Cilium.
+    Encryption of pod traffic between nodes: `none`, `wireguard` or `ipsec`. Default: `wireguard`
+    for a new cluster. A change restarts Cilium.
     """
     hubble: Literal["off", "metrics", "relay", "ui"] | None
     """
@@ -382,8 +382,8 @@ class TalosDict(TypedDict, total=False):
     disk_encryption: bool | None
     """
     Encrypts the Talos partitions STATE and EPHEMERAL with a key that is derived from the server's
-    UUID. Default: true, except for a partition that a patch gives its own keys, and an unencrypted
-    cluster from Oxide 0.14 or older stays unencrypted. For new nodes only.
+    UUID. Default: true for a new cluster, except for a partition that a patch gives its own keys.
+    For new nodes only.
     """
     workload_isolation: bool | None
     """
