@@ -36,13 +36,11 @@ def user_volume(ids: list[str]) -> str:
 patch = pulumi.Output.all(*(volume.id for volume in volumes)).apply(user_volume)
 cluster = oxide.Cluster(
     "cluster",
-    {
-        **config.get_object("settings", {}),
-        "cluster_name": pulumi.get_stack(),
-        "location": LOCATION,
-        "workers": 0,
-        "worker_pools": [{"name": "storage", "count": workers, "config_patches": [patch]}],
-    },
+    cluster_name=pulumi.get_stack(),
+    location=LOCATION,
+    workers=0,
+    worker_pools=[{"name": "storage", "count": workers, "config_patches": [patch]}],
+    **config.get_object("settings", {}),
 )
 
 pool = [node for node in cluster.nodes if node["pool"] == "storage"]

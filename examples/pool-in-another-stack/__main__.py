@@ -6,6 +6,4 @@ import oxide_components as oxide
 
 config = pulumi.Config()
 cluster = pulumi.StackReference(config.require("cluster"))
-oxide.WorkerPool(
-    "batch", {"join": cluster.require_output("join"), "count": config.get_int("count", 2)}
-)
+oxide.WorkerPool("batch", join=cluster.require_output("join"), count=config.get_int("count", 2))

@@ -9,8 +9,8 @@ config = pulumi.Config()
 settings = config.get_object("settings", {})
 second = hcloud.Provider("second", token=config.require_secret("secondToken"))
 
-blue = oxide.Cluster("blue", settings)
-green = oxide.Cluster("green", settings, pulumi.ResourceOptions(providers=[second]))
+blue = oxide.Cluster("blue", **settings)
+green = oxide.Cluster("green", **settings, opts=pulumi.ResourceOptions(providers=[second]))
 
 pulumi.export("blue", blue.outputs)
 pulumi.export("green", green.outputs)

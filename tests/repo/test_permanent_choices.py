@@ -75,7 +75,6 @@ def of_oxide_new():
 @pytest.mark.parametrize(
     ("section", "index"),
     [
-        ("README.md#use-the-components", 0),
         ("docs/components.md#compose-a-cluster", 0),
         ("docs/components.md#pass-outputs-as-arguments", 0),
         ("docs/project.md#passing-settings-in-code", 0),
@@ -88,6 +87,17 @@ def test_a_sample_with_arguments_makes_the_choices_of_oxide_new(section, index, 
     program = code(look_up(section), "python")[index]
 
     assert _choices(program, APP_SETTINGS) == of_oxide_new
+
+
+def test_readme_says_how_its_sample_gets_the_choices_of_oxide_new(of_oxide_new):
+    section = look_up("README.md#use-the-components")
+    (program,) = code(section, "python")
+    (row,) = re.findall(r"\| Room for more than 32 nodes .*", section)
+    for_plane, for_cluster = re.findall(r"`(.*?)`", row)
+
+    assert _choices(program.replace("count=3", for_plane), {}) == of_oxide_new
+    assert _choices(f'Cluster("prod", {for_cluster})', {}) == of_oxide_new
+    assert _choices(program, {}) == _choices('Cluster("prod")', {})
 
 
 def test_the_sample_that_reads_settings_gets_them_before_its_first_update(of_oxide_new):

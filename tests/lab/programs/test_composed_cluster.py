@@ -256,13 +256,10 @@ def test_the_aliases_that_the_preview_names_move_the_components(stack: Stack) ->
     )
     text = program.read_text()
     for old, new in {
-        'TalosSecrets("secrets")': 'TalosSecrets("keys", {}, moved("keys"))',
-        'Network("network", ': 'Network("net", ',
-        'config.get("podCidr")}': 'config.get("podCidr")}, moved("net")',
-        '"worker", {': '"web", {"name": "worker", ',
-        '"server_type": size}': '"server_type": size}, moved("web")',
-        '    "cp",\n': '    "plane",\n',
-        "    },\n)": '    },\n    moved("plane"),\n)',
+        'TalosSecrets("secrets")': 'TalosSecrets("keys", opts=moved("keys"))',
+        'Network("network", ': 'Network("net", opts=moved("net"), ',
+        '"worker", ': '"web", name="worker", opts=moved("web"), ',
+        '    "cp",\n': '    "plane",\n    opts=moved("plane"),\n',
     }.items():
         assert old in text
         text = text.replace(old, new)

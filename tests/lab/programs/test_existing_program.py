@@ -88,10 +88,10 @@ def _two_commands(toolchain: str, source: str) -> list[str]:
 def _composed_example(control_planes: int, workers: int) -> str:
     program = code(look_up("README.md#use-the-components"), "python")[0]
     for printed, for_the_lab in {
-        "203.0.113.7": "127.0.0.0/8",
-        '"count": 3': f'"count": {control_planes}',
-        '"count": 2': f'"count": {workers}',
-        "plane})": f'plane, "chart": "{CHART}"}})',
+        'Firewall("firewall"': 'Firewall("firewall", admin_cidrs=["127.0.0.0/8"]',
+        "count=3": f"count={control_planes}",
+        "count=2": f"count={workers}",
+        "control_plane=plane)": f'control_plane=plane, chart="{CHART}")',
     }.items():
         assert program.count(printed) == 1
         program = program.replace(printed, for_the_lab)

@@ -212,7 +212,7 @@ def test_an_unknown_token_in_a_preview_does_not_fall_back_to_the_stack_token(
     copy_program(tmp_path)
     unknown = 'hcloud.PlacementGroup("source", type="spread").id'
     program = PROGRAM.replace('config.require_secret("secondToken")', unknown)
-    program = program.replace('"green", settings', '"green", {**settings, "network": {"id": 7}}')
+    program = program.replace('"green", **settings', '"green", **settings, network={"id": 7}')
     (tmp_path / "__main__.py").write_text(program)
     stack = Stack(lab, tmp_path, "unknown-token")
     stack.create({"settings": SETTINGS})

@@ -22,8 +22,8 @@ import oxide_components as oxide
 printed_cluster, printed_release = oxide.Cluster, oxide.CiliumRelease
 chart = {{"chart": "{CHARTS / "cilium"}"}}
 local = {{"admin_cidrs": ["127.0.0.0/8"], "cilium": chart}}
-oxide.Cluster = lambda name, args, *opts: printed_cluster(name, local | args, *opts)
-oxide.CiliumRelease = lambda name, args: printed_release(name, chart | args)
+oxide.Cluster = lambda name, **keywords: printed_cluster(name, **local | keywords)
+oxide.CiliumRelease = lambda name, **keywords: printed_release(name, **chart | keywords)
 """
 """The lab can neither download a chart nor look up a public IP address."""
 
