@@ -6,6 +6,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
+from oxide_components.common.formats.urns import name_of
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import input_of
@@ -26,6 +27,7 @@ class Network(Part):
     """
 
     type_token = naming.TYPE_NETWORK
+    _default_urn: pulumi.Output[str] | None = None
 
     network_id: pulumi.Output[int]
     """ID of the network."""
@@ -54,6 +56,10 @@ class Network(Part):
         self._is_protected = protect
         spec = given_arguments(f"Network {name}", args, keywords, standalone_key="network_zone")
         super().__init__(name, opts, spec)
+
+    def succeed(self, default_urn: pulumi.Output[str]) -> None:
+        """Take over the resources of the cluster's default `Network`. For Oxide's internal use."""
+        self._default_urn = default_urn
 
     def declare(self, config: ClusterConfig) -> None:
         """Declare the network and its subnets. For Oxide's internal use."""
@@ -85,7 +91,11 @@ class Network(Part):
                 type="cloud",
                 ip_range=cidr,
                 network_zone=config.network_zone,
-                opts=self.child_options(depends_on=after, deleted_with=network),
+                opts=self.child_options(
+                    depends_on=after,
+                    deleted_with=network,
+                    aliases=self._aliases_in_default(f"-{role}"),
+                ),
             )
 
         control = subnet("control", str(config.network.control_plane_subnet), before)
@@ -101,6 +111,15 @@ class Network(Part):
             }
         )
 
+    def _aliases_in_default(self, suffix: str = "") -> list[pulumi.Output[pulumi.Alias]]:
+        if self._default_urn is None:
+            return []
+        return [
+            self._default_urn.apply(
+                lambda urn: pulumi.Alias(name=name_of(urn) + suffix, parent=urn)
+            )
+        ]
+
     def _network(self, config: ClusterConfig) -> hcloud.Network:
         # Users may enable these options directly at Hetzner. After a refresh, the provider would
         # otherwise disable them again.
@@ -111,7 +130,9 @@ class Network(Part):
             name=config.cluster_name,
             ip_range=str(config.network.cidr),
             labels=naming.labels(config.cluster_name),
-            opts=self.child_options(protect=protect, ignore_changes=ignored),
+            opts=self.child_options(
+                protect=protect, ignore_changes=ignored, aliases=self._aliases_in_default()
+            ),
         )
         refuse_if_moved(self, network, config.cluster_name)
         return network

@@ -6,6 +6,7 @@ declares the resources.
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, cast
 from weakref import WeakKeyDictionary
 
@@ -13,7 +14,8 @@ import pulumi
 
 from oxide_components.clients.hetzner.account import account_of
 from oxide_components.cluster.hetzner.ownership import labelled
-from oxide_components.components.base.operations import Operations, beside
+from oxide_components.common.facts.naming import TYPE_NETWORK
+from oxide_components.components.base.operations import Operations, beside, sibling_urn
 from oxide_components.components.control_plane import ControlPlane
 from oxide_components.components.guards.update_warnings import with_update_warnings
 from oxide_components.components.worker_pool import WorkerPool, open_control_plane
@@ -55,6 +57,9 @@ def compose(cilium_name: str, cilium_spec: Mapping[str, Any]) -> Assembly:
     for key, kind in omitted.items():
         name = f"{config.cluster_name}-{key}"
         links[key] = kind.of_cluster(name, beside(plane, kind.type_token, name))
+    if "network" not in omitted:
+        default_urn = partial(sibling_urn, TYPE_NETWORK, f"{config.cluster_name}-network")
+        links["network"].succeed(plane.urn.apply(default_urn))
     # Skip `config.pools[0]`, the default pool of the setting `workers`. It is empty here, and has
     # no component.
     pools = list(zip(cast(list[WorkerPool], plane.pools), config.pools[1:], strict=True))

@@ -42,11 +42,15 @@ def beside(plane: Part, type_token: str, name: str | None = None) -> pulumi.Reso
     return providers_of(plane).merge(pulumi.ResourceOptions(parent=given.parent, aliases=aliases))
 
 
+def sibling_urn(type_token: str, name: str | None, of_plane: str) -> str:
+    path, found, plane_name = of_plane.partition(f"{TYPE_CONTROL_PLANE}::")
+    return f"{path}{type_token}::{name or plane_name}" if found else of_plane
+
+
 def _sibling_alias(type_token: str, name: str | None, of_plane: Any) -> Any:
     """Convert an alias of the `ControlPlane`, an `Alias` or a URN, to one of its sibling."""
     if isinstance(of_plane, str):
-        path, found, old_name = of_plane.partition(f"{TYPE_CONTROL_PLANE}::")
-        return f"{path}{type_token}::{name or old_name}" if found else of_plane
+        return sibling_urn(type_token, name, of_plane)
     alias = copy(of_plane)
     if getattr(alias, "type_", None) == TYPE_CONTROL_PLANE:
         alias.type_ = type_token

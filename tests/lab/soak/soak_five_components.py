@@ -15,6 +15,7 @@ from tests.support.recipes import code
 
 OLD_TALOS = "v1.14.7"
 VERSION = 'talos_version=config.get("talosVersion")'
+COMPONENTS = {"oxide:index:Network", "oxide:index:Image"}
 
 
 def _edit(stack, old, new):
@@ -75,22 +76,33 @@ def test_the_control_planes_talos_version_upgrades_all_nodes(stack):
     assert _ids(stack) == servers
 
 
-def test_a_network_and_an_image_are_added_with_the_printed_alias(stack):
+def test_a_network_and_an_image_take_over_from_the_defaults(stack):
     servers = _ids(stack)
     snapshots = _snapshots(stack)
     start = node_events.last_order(stack.lab)
     parts = f'image=oxide.Image("image", {VERSION}), network=oxide.Network("network")'
     _edit(stack, VERSION, parts)
-
-    refused = stack.run("preview")
-    unpreviewed = stack.run("up", "--yes", "--skip-preview")
-    (alias,) = {*re.findall(r'aliases=\[".+?"\]', refused.text)}
-    _edit(stack, '"network")', f'"network", opts=pulumi.ResourceOptions({alias}))')
+    planned = stack.planned()
     stack.up()
 
-    assert 0 not in (refused.code, unpreviewed.code)
+    assert {kind for _, kind in planned} == COMPONENTS
     assert (_ids(stack), _snapshots(stack), touched(stack, start)) == (servers, snapshots, set())
     assert stack.up().changes == {}
+
+
+def test_the_network_is_removed_only_after_it_has_the_defaults_name(stack):
+    servers = _ids(stack)
+    _edit(stack, 'oxide.Network("network")', "None")
+    refused = stack.run("preview")
+    (alias,) = {*re.findall(r'aliases=\[".+?"\]', refused.text)}
+    renamed = f'oxide.Network("five-network", opts=pulumi.ResourceOptions({alias}))'
+    _edit(stack, "network=None", f"network={renamed}")
+    stack.up()
+    _edit(stack, renamed, "None")
+
+    assert refused.code != 0
+    assert stack.up().changes == {}
+    assert _ids(stack) == servers
 
 
 def test_a_new_parent_of_the_image_keeps_the_snapshot(stack):
