@@ -9,7 +9,6 @@ from oxide_components.clients.hetzner.account import account_of
 from oxide_components.components.arguments.typed_arguments import ClusterDict
 from oxide_components.components.assembly.resource_args import talos_problems
 from oxide_components.engine.own_process import (
-    collect_garbage_rarely,
     exit_on_interrupt,
     fail_program,
 )
@@ -34,7 +33,6 @@ def load_config(
     Automation API program or a unit test, it raises `pulumi.RunError` with the problems.
     """
     exit_on_interrupt()
-    collect_garbage_rarely()
     if isinstance(opts, Mapping) or not isinstance(overrides or {}, Mapping):
         fail_program(f"load_config got an argument of the wrong type. {_USE_OVERRIDES}")
     try:

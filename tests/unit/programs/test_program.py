@@ -224,7 +224,6 @@ def test_everything_waits_for_the_identity_so_that_its_rejection_comes_first() -
 
 def test_a_bad_configuration_ends_the_program_before_any_resource(monkeypatch) -> None:
     monkeypatch.setattr("oxide_components.engine.own_process.owns_process", lambda: True)
-    monkeypatch.setattr("oxide_components.programs.program.collect_garbage_rarely", lambda: None)
     recorder = prepare()
     _configure({"controlPlanes": "2", "podCidr": "10.0.0.0/16", "wrokers": "3"})
 
