@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 import socket
+import sys
 from collections.abc import Generator
 from functools import cache
 from pathlib import Path
@@ -22,6 +23,15 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 # Collecting the tests creates many objects and little garbage.
 gc.set_threshold(100_000)
+
+
+def _stays_lazy(importer: str | None, imported: str, _names: object) -> bool:
+    """A lazy name that is first used while a test has replaced it would keep the replacement."""
+    layers = tuple(f"oxide_components.{name}" for name in ("cluster", "components", "provider"))
+    return not (str(importer).startswith(layers) and imported.startswith("oxide_components."))
+
+
+sys.set_lazy_imports_filter(_stays_lazy)
 
 # After `make env`, code that reads settings would query that lab, and hang if it has stopped.
 for _name in ("HCLOUD_TOKEN", "HCLOUD_ENDPOINT"):

@@ -12,15 +12,15 @@ import pulumi_kubernetes as kubernetes
 from oxide_components.clients.hetzner.account import Account
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import is_for_cluster, with_server
-from oxide_components.cluster.bootstrap.fail_over import first_ready
-from oxide_components.cluster.state.in_program import recorded_state
-from oxide_components.cluster.state.records import KubernetesProviderRecord
 from oxide_components.common.mocked import is_offline
 from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.bootstrap.api_gate import ApiGate
+lazy from oxide_components.cluster.bootstrap.fail_over import first_ready
+lazy from oxide_components.cluster.state.in_program import recorded_state
+lazy from oxide_components.cluster.state.records import KubernetesProviderRecord
 
-from .guards.unsettled_restore import unless_unsettled
+lazy from .guards.unsettled_restore import unless_unsettled
 
 
 @dataclass(kw_only=True)

@@ -16,7 +16,6 @@ import pulumi_kubernetes as kubernetes
 import pulumi_kubernetes.meta.v1.outputs
 
 from oxide_components.cluster.addons.definitions import once_defined
-from oxide_components.cluster.addons.gateway_crds import GatewayApiProps
 from oxide_components.cluster.addons.gateway_source import digest
 from oxide_components.cluster.addons.metadata_policy import metadata_rules
 from oxide_components.common.facts import naming
@@ -26,24 +25,25 @@ from oxide_components.engine.options import warn_of_ignored_options
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.errors import MIGRATION, Problem, refuse
-from oxide_components.provider.addons.gateway_api import GatewayApi
-from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 from oxide_components.settings.cilium_values import HUBBLE_SECRETS, IPSEC_SECRET, cilium_values
 from oxide_components.settings.outputs import input_of
 from oxide_components.settings.safe_defaults import with_node_defaults
+lazy from oxide_components.cluster.addons.gateway_crds import GatewayApiProps
+lazy from oxide_components.provider.addons.gateway_api import GatewayApi
+lazy from oxide_components.provider.addons.random_secrets import IpsecKey, IpsecKeyProps
 
 from .addons.helm_release import helm_release
 from .addons.lost_changes import restore_count
 from .addons.objects import named, options_after
 from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import CiliumReleaseSettings
-from .assembly.composition import compose
 from .assembly.context import Assembly
 from .assembly.steps import declare_cluster
 from .base.provider_modules import load_provider_modules
 from .control_plane import ControlPlane
 from .guards.moved import unless_moved
 from .guards.update_warnings import with_update_warnings
+lazy from .assembly.composition import compose
 
 _POLICIES = "ciliumclusterwidenetworkpolicies.cilium.io"
 

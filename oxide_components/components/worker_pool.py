@@ -21,15 +21,15 @@ from oxide_components.settings.outputs import hetzner_labels
 
 from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import WorkerPoolSettings
-from .base.operations import providers_of
 from .base.part import Part
 from .control_plane import ControlPlane
-from .joined.worker_pool import declare_pool, planned_pool, pool_options
 from .servers.image_selection import image_for
 from .servers.join import JoinArgs
 from .servers.nodes import declare_node, machine_configuration
 from .servers.server import ServerPool
 from .servers.workers import PlannedPool, worker_facts, worker_patches
+lazy from .base.operations import providers_of
+lazy from .joined.worker_pool import declare_pool, planned_pool, pool_options
 
 
 class WorkerPoolSpec(WorkerPoolSettings, total=False):

@@ -10,32 +10,12 @@ from oxide_components.clients.kubernetes.api import (
     QUICK_API_TIMEOUT,
     KubernetesApi,
 )
-from oxide_components.cluster.autoscaling import autoscaler_groups
-from oxide_components.cluster.autoscaling.pending_pods import (
-    PendingPodsError,
-    unschedulable_reason,
-)
-from oxide_components.cluster.autoscaling.pool_nodes import (
-    AutoscaledNode,
-    remove_all,
-    replace_all,
-    wait_for_replacement,
-)
 from oxide_components.cluster.autoscaling.pool_props import INTERRUPTED_CONFIG, AutoscaledPoolProps
 from oxide_components.cluster.hetzner.custom_labels import Labels, needs_relabelling, relabel
-from oxide_components.cluster.hetzner.deletion_refusals import protection_refusal
-from oxide_components.cluster.hetzner.server_losses import warn_of_losses
 from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.omitted_pools import is_composed, omission_error
-from oxide_components.cluster.nodes.user_conditions import (
-    warn_of_conditions,
-)
 from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling import advice
 from oxide_components.cluster.scheduling.forecast import Forecast
-from oxide_components.cluster.scheduling.refusals import (
-    LeftBehindError,
-)
 from oxide_components.cluster.state.stack_objects import destroys_cluster
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL
 from oxide_components.common.process.progress import (
@@ -47,6 +27,26 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
+lazy from oxide_components.cluster.autoscaling import autoscaler_groups
+lazy from oxide_components.cluster.autoscaling.pending_pods import (
+    PendingPodsError,
+    unschedulable_reason,
+)
+lazy from oxide_components.cluster.autoscaling.pool_nodes import (
+    AutoscaledNode,
+    remove_all,
+    replace_all,
+    wait_for_replacement,
+)
+lazy from oxide_components.cluster.hetzner.deletion_refusals import protection_refusal
+lazy from oxide_components.cluster.hetzner.server_losses import warn_of_losses
+lazy from oxide_components.cluster.nodes.user_conditions import (
+    warn_of_conditions,
+)
+lazy from oxide_components.cluster.scheduling import advice
+lazy from oxide_components.cluster.scheduling.refusals import (
+    LeftBehindError,
+)
 
 
 class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):

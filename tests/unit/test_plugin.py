@@ -285,6 +285,14 @@ def test_the_plugin_responds_before_it_imports_its_handlers() -> None:
     assert {"hcloud", "oxide_components.provider.resource_types"}.isdisjoint(_imported_by("plugin"))
 
 
+@pytest.mark.parametrize("module", ["provider.resource_types", "components.cluster"])
+def test_a_run_starts_without_the_code_that_changes_nodes(module: str) -> None:
+    imported = _imported_by(module)
+
+    assert "oxide_components.provider.nodes.node" in imported
+    assert "oxide_components.cluster.nodes.loop" not in imported
+
+
 @pytest.mark.slow
 def test_the_plugin_runs_without_the_sdks_that_only_programs_use() -> None:
     sdks = {"pulumi_hcloud", "pulumi_kubernetes", "pulumiverse_talos"}

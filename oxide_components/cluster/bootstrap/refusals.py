@@ -18,7 +18,7 @@ from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
 
 from .bootstrap_props import ANSWER_TIMEOUT, BootstrapProps, Servers
-from .old_cluster import running_refusal
+lazy from .old_cluster import running_refusal
 
 QUORUM_TIMEOUT = 30.0
 """Seconds to wait for the other etcd members before a replacement. Allows for a leader election."""

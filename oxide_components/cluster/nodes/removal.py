@@ -21,15 +21,11 @@ from dataclasses import dataclass, replace
 from oxide_components.clients.hetzner.api import with_retry_advice
 from oxide_components.clients.kubernetes.api import ApiUnavailableError, KubernetesApi
 from oxide_components.clients.talos import etcd
-from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
-from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.run_data import deletion_blocks
 from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Change, Forecast
-from oxide_components.cluster.scheduling.refusals import refuse_left_behind, wait_for_removal
-from oxide_components.cluster.scheduling.room_watch import warn_of_stranded_replicas
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, node_name
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
@@ -42,19 +38,23 @@ from oxide_components.common.process.progress import (
     wait_until,
 )
 from oxide_components.errors import OxideError, UntouchedError
+lazy from oxide_components.clients.talos.node_api import TalosNode
+lazy from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
+lazy from oxide_components.cluster.scheduling.refusals import refuse_left_behind, wait_for_removal
+lazy from oxide_components.cluster.scheduling.room_watch import warn_of_stranded_replicas
 
 from . import journal
 from .actions.cluster_node import ClusterNode, undo_on_failure
-from .actions.etcd_membership import Membership, power_off
 from .connection import NEVER_UP, answering, working_api
 from .inputs import DrainInputs, NodeInputs, inputs_of
 from .journal import Do
-from .loop import Loop
-from .observer import Turn
-from .polling import RESET_TIMEOUT
 from .servers import Servers
-from .user_conditions import UnmetConditionError, wait_for_conditions
 from .view import Goal
+lazy from .actions.etcd_membership import Membership, power_off
+lazy from .loop import Loop
+lazy from .observer import Turn
+lazy from .polling import RESET_TIMEOUT
+lazy from .user_conditions import UnmetConditionError, wait_for_conditions
 
 DEAD_AFTER = 20.0
 """Seconds after which a silent node is removed without a reset."""

@@ -10,14 +10,14 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.clients.kubernetes.applied_manifest import applied_manifest
 from oxide_components.clients.kubernetes.helm_history import NAMESPACE, HelmHistory
-from oxide_components.common.process.orphans import end_orphans
 from oxide_components.engine.component import with_run_error
 from oxide_components.errors import OxideError, Problem
 from oxide_components.messages.redaction import without_credentials
 from oxide_components.settings.checks.helm_values import weaknesses
 from oxide_components.settings.policy import fingerprints, judge
+lazy from oxide_components.clients.kubernetes.applied_manifest import applied_manifest
+lazy from oxide_components.common.process.orphans import end_orphans
 
 from .lost_changes import release_description
 

@@ -6,14 +6,10 @@ from typing import Any, cast
 
 import pulumi
 
-from oxide_components.cluster.autoscaling.expected_node import ExpectedNode, expected_node
-from oxide_components.cluster.autoscaling.pool_props import AutoscaledPoolProps
 from oxide_components.cluster.hetzner.custom_labels import with_custom
 from oxide_components.cluster.hetzner.image_builder import owned_by
 from oxide_components.cluster.hetzner.user_data import user_data
 from oxide_components.common.facts import naming
-from oxide_components.components.addons.autoscaler import NodeGroup, autoscaler
-from oxide_components.components.addons.credentials import fingerprint
 from oxide_components.components.addons.objects import options_after
 from oxide_components.components.servers.image_selection import NO_IMAGE, image_for
 from oxide_components.components.servers.join import WorkerArgs
@@ -23,10 +19,14 @@ from oxide_components.engine.component import apply_all, none_if_unknown, with_r
 from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.errors import listed
-from oxide_components.provider.autoscaled_pool import AutoscaledPool
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.schema.settings import WorkerPoolConfig
+lazy from oxide_components.cluster.autoscaling.expected_node import ExpectedNode, expected_node
+lazy from oxide_components.cluster.autoscaling.pool_props import AutoscaledPoolProps
+lazy from oxide_components.components.addons.autoscaler import NodeGroup, autoscaler
+lazy from oxide_components.components.addons.credentials import fingerprint
+lazy from oxide_components.provider.autoscaled_pool import AutoscaledPool
 
 from .context import Assembly
 from .resource_args import pausing_setting, with_all_patches

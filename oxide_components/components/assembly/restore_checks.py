@@ -10,13 +10,13 @@ from typing import Any
 
 import pulumi
 
-from oxide_components.cluster.backups.stored_snapshot import snapshot_file, verify_snapshot
-from oxide_components.cluster.bootstrap.old_cluster import refuse_running_source
 from oxide_components.common.mocked import is_offline
 from oxide_components.components.guards.moved import existing
 from oxide_components.engine.component import with_run_error
 from oxide_components.engine.program_data import program_data
 from oxide_components.settings.argument_messages import with_arguments
+lazy from oxide_components.cluster.backups.stored_snapshot import snapshot_file, verify_snapshot
+lazy from oxide_components.cluster.bootstrap.old_cluster import refuse_running_source
 
 from .context import Assembly
 from .unread_settings import RESTORE, ignores_restore

@@ -11,9 +11,7 @@ import pulumi
 
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.cluster.hetzner.ownership import stack_label
-from oxide_components.cluster.rotation.end_of_pass import RotationPassProps
 from oxide_components.cluster.rotation.keyring import AUTHORITIES, Keyring
-from oxide_components.cluster.rotation.next_pass import AuthoritiesProps, first_keyring
 from oxide_components.common.facts.rotation import Stage
 from oxide_components.components.machine_config.provider_functions import (
     ClientConfiguration,
@@ -25,9 +23,11 @@ from oxide_components.engine.dependencies import waits_for, without_dependencies
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.scope import Scope
 from oxide_components.provider.identity.cluster_identity import ClusterIdentity
-from oxide_components.provider.rotation.authorities import Authorities
-from oxide_components.provider.rotation.rotation_pass import RotationPass
 from oxide_components.settings.cluster_config import ClusterConfig
+lazy from oxide_components.cluster.rotation.end_of_pass import RotationPassProps
+lazy from oxide_components.cluster.rotation.next_pass import AuthoritiesProps, first_keyring
+lazy from oxide_components.provider.rotation.authorities import Authorities
+lazy from oxide_components.provider.rotation.rotation_pass import RotationPass
 
 
 class Rotation:

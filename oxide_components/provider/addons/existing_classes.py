@@ -20,8 +20,8 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
-from oxide_components.settings.chart_lists import ALL_CLASSES, uses_own_passphrase
 from oxide_components.settings.schema.charts import ENCRYPTED_VOLUMES, NO_STORAGE_CLASS, VOLUMES
+lazy from oxide_components.settings.chart_lists import ALL_CLASSES, uses_own_passphrase
 
 
 @record

@@ -9,13 +9,13 @@ from oxide_components.cluster.addons.gateway_crds import (
     install,
     outdated_reason,
 )
-from oxide_components.cluster.addons.gateway_source import (
-    crd_source,
-    unavailable_reason,
-)
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
+lazy from oxide_components.cluster.addons.gateway_source import (
+    crd_source,
+    unavailable_reason,
+)
 
 
 class GatewayApiLifeCycle(LifeCycle[GatewayApiProps]):

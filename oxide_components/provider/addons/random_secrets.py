@@ -13,20 +13,20 @@ from oxide_components.clients.kubernetes.api import ApiUnavailableError, Kuberne
 from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.state.records import CleanupRecord
 from oxide_components.cluster.state.stack_objects import read_stack_state
-from oxide_components.cluster.storage.encrypted_volumes import (
-    dependent_volumes,
-)
-from oxide_components.cluster.storage.kept_volumes import (
-    deletes_volumes,
-    deletion_advice,
-    kept_volumes,
-    passphrase_refusal,
-)
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET, PASSPHRASE_KEY
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.storage.encrypted_volumes import (
+    dependent_volumes,
+)
+lazy from oxide_components.cluster.storage.kept_volumes import (
+    deletes_volumes,
+    deletion_advice,
+    kept_volumes,
+    passphrase_refusal,
+)
 
 
 @record

@@ -9,10 +9,6 @@ from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import HelmHistory, Revision
-from oxide_components.clients.kubernetes.release_objects import (
-    ReleaseObject,
-    release_objects,
-)
 from oxide_components.cluster.addons.chart_objects import ChartObject, conflicts
 from oxide_components.cluster.addons.needed_crds import NeededCrd, warn_of_missing
 from oxide_components.common.process.progress import log_info, log_warning
@@ -20,6 +16,10 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, Secret, is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
+lazy from oxide_components.clients.kubernetes.release_objects import (
+    ReleaseObject,
+    release_objects,
+)
 
 
 @record

@@ -15,7 +15,6 @@ from oxide_components.clients.kubernetes.api import (
     QUICK_API_TIMEOUT,
     KubernetesApi,
 )
-from oxide_components.clients.kubernetes.workload_pods import system_workloads
 from oxide_components.cluster.addons.rollout import (
     RolloutProps,
     Versions,
@@ -27,6 +26,7 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.clients.kubernetes.workload_pods import system_workloads
 
 
 @record

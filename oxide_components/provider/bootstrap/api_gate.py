@@ -9,33 +9,37 @@ import pulumi
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.helm_history import KnowsReleases, incomplete_releases
-from oxide_components.clients.talos.blocked_address import blocked_reason
-from oxide_components.clients.talos.controllers import FailureWatch
-from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.startup import startup_obstacle
-from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.cluster.addons.addon_guard import ENCRYPTION, switch_off_refusals
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
-from oxide_components.cluster.bootstrap.declared_claims import declared_claims
-from oxide_components.cluster.bootstrap.fail_over import (
-    ELECTION_TIMEOUT,
-    first_ready,
-    needs_selection,
-    with_selection,
-)
-from oxide_components.cluster.bootstrap.restore_label import last_restore
-from oxide_components.cluster.bootstrap.restored_objects import delete_stale_objects
-from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.connection import missing_images_advice
-from oxide_components.cluster.nodes.polling import no_server_reason, wait_for
-from oxide_components.cluster.storage.encrypted_volumes import passphrase_loss
-from oxide_components.cluster.storage.restore_stop import restore_refusal
-from oxide_components.common.facts.certificates import expiry_notice, has_expired, renewal_advice
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.clients.talos.blocked_address import blocked_reason
+lazy from oxide_components.clients.talos.controllers import FailureWatch
+lazy from oxide_components.clients.talos.node_api import TalosNode
+lazy from oxide_components.clients.talos.startup import startup_obstacle
+lazy from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+lazy from oxide_components.cluster.bootstrap.declared_claims import declared_claims
+lazy from oxide_components.cluster.bootstrap.fail_over import (
+    ELECTION_TIMEOUT,
+    first_ready,
+    needs_selection,
+    with_selection,
+)
+lazy from oxide_components.cluster.bootstrap.restore_label import last_restore
+lazy from oxide_components.cluster.bootstrap.restored_objects import delete_stale_objects
+lazy from oxide_components.cluster.hetzner.project import Project
+lazy from oxide_components.cluster.nodes.polling import no_server_reason, wait_for
+lazy from oxide_components.cluster.storage.encrypted_volumes import passphrase_loss
+lazy from oxide_components.cluster.storage.restore_stop import restore_refusal
+lazy from oxide_components.common.facts.certificates import (
+    expiry_notice,
+    has_expired,
+    renewal_advice,
+)
 
 API_TIMEOUT = 900.0
 """Seconds to wait for the Kubernetes API after the etcd bootstrap, including image pulls."""

@@ -21,31 +21,9 @@ from functools import partial
 import pulumi
 
 from oxide_components.clients.hetzner.api import HetznerError
-from oxide_components.clients.talos import etcd
-from oxide_components.clients.talos.blocked_address import blocked_reason
-from oxide_components.clients.talos.bootstrap import (
-    StillBootingError,
-    bootstrap_etcd,
-    has_rejected_snapshot,
-)
-from oxide_components.clients.talos.node_api import TalosNode, is_refused
-from oxide_components.clients.talos.talosctl import Talosctl, TalosError
-from oxide_components.cluster.bootstrap import refusals
 from oxide_components.cluster.bootstrap.bootstrap_props import BootstrapProps
-from oxide_components.cluster.bootstrap.restore_label import label_restore
-from oxide_components.cluster.bootstrap.restore_request import (
-    has_begun,
-    record_beginning,
-    used_notice,
-    with_request,
-)
 from oxide_components.cluster.hetzner.attachment import attached
-from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.nodes import journal
 from oxide_components.cluster.nodes.connection import DESTROY, missing_images_advice
-from oxide_components.cluster.nodes.polling import revive_kubelet, wait_for
-from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.state.stack_objects import destroys_cluster
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.process.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
@@ -53,6 +31,28 @@ from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
 from oxide_components.settings.etcd_snapshots import is_copied
+lazy from oxide_components.clients.talos import etcd
+lazy from oxide_components.clients.talos.blocked_address import blocked_reason
+lazy from oxide_components.clients.talos.bootstrap import (
+    StillBootingError,
+    bootstrap_etcd,
+    has_rejected_snapshot,
+)
+lazy from oxide_components.clients.talos.node_api import TalosNode, is_refused
+lazy from oxide_components.clients.talos.talosctl import Talosctl, TalosError
+lazy from oxide_components.cluster.bootstrap import refusals
+lazy from oxide_components.cluster.bootstrap.restore_label import label_restore
+lazy from oxide_components.cluster.bootstrap.restore_request import (
+    has_begun,
+    record_beginning,
+    used_notice,
+    with_request,
+)
+lazy from oxide_components.cluster.hetzner.project import Project
+lazy from oxide_components.cluster.nodes import journal
+lazy from oxide_components.cluster.nodes.polling import revive_kubelet, wait_for
+lazy from oxide_components.cluster.run_data.handovers import Handovers
+lazy from oxide_components.cluster.state.stack_objects import destroys_cluster
 
 BOOT_TIMEOUT = 900.0
 """Seconds to wait for all control planes to respond, including server start and first boot."""

@@ -28,19 +28,19 @@ from oxide_components.cluster.hetzner.deletion import (
     takeover_refusal,
     used_objects,
 )
-from oxide_components.cluster.hetzner.prerequisites import Prerequisites
-from oxide_components.cluster.hetzner.project import REMOVAL_TIMEOUT, Project
-from oxide_components.cluster.run_data.caches import HetznerCache
-from oxide_components.cluster.run_data.deletion_blocks import require_removed
-from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.nodes import recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
-from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, listed
+lazy from oxide_components.cluster.hetzner.prerequisites import Prerequisites
+lazy from oxide_components.cluster.hetzner.project import REMOVAL_TIMEOUT, Project
+lazy from oxide_components.cluster.run_data.caches import HetznerCache
+lazy from oxide_components.cluster.run_data.deletion_blocks import require_removed
+lazy from oxide_components.cluster.run_data.handovers import Handovers
+lazy from oxide_components.engine.command_line import engine_command
 
 SUFFIX = "-deletion"
 """

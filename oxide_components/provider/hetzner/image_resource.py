@@ -12,12 +12,12 @@ from oxide_components.cluster.hetzner.image_builder import (
     remove_snapshots,
     talos_snapshot,
 )
-from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.process.progress import is_interrupted, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.run_data.handovers import Handovers
 
 
 @record

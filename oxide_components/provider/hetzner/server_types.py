@@ -16,7 +16,6 @@ from oxide_components.clients.hetzner.api import (
     explained,
 )
 from oxide_components.clients.hetzner.client import by_id
-from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.hetzner.stock import (
     IGNORE_STOCK,
     Choice,
@@ -28,10 +27,11 @@ from oxide_components.cluster.hetzner.stock import (
 )
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_warning
-from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.project import Project
+lazy from oxide_components.engine.command_line import engine_command
 
 
 class ServerTypesLifeCycle(LifeCycle[ServerTypesProps]):

@@ -8,18 +8,18 @@ from oxide_components.clients.hetzner.api import client, explained, lookup_clien
 from oxide_components.clients.hetzner.client import ERRORS, by_id
 from oxide_components.cluster.hetzner.custom_labels import Labels, relabel
 from oxide_components.cluster.hetzner.ownership import with_uid_label
-from oxide_components.cluster.hetzner.placeholder_key import (
-    find_ssh_key,
-    public_key,
-    remove_ssh_key,
-)
-from oxide_components.cluster.hetzner.project import Project
 from oxide_components.common.facts import naming
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import Properties, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.placeholder_key import (
+    find_ssh_key,
+    public_key,
+    remove_ssh_key,
+)
+lazy from oxide_components.cluster.hetzner.project import Project
 
 
 @record

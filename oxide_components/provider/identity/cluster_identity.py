@@ -7,51 +7,54 @@ from dataclasses import replace
 import pulumi
 
 from oxide_components.clients.hetzner.api import client
-from oxide_components.clients.talos.talosctl import client_problem
 from oxide_components.cluster.hetzner.image_builder import remove_snapshots
 from oxide_components.cluster.hetzner.ownership import stack_label_in
-from oxide_components.cluster.hetzner.placeholder_key import remove_ssh_key
-from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
-from oxide_components.cluster.identity.admin_address import (
-    closed_firewall_warning,
-    detect_admin_cidrs,
-)
-from oxide_components.cluster.identity.desired_versions import (
-    gateway_outage_warning,
-    has_new_versions,
-    version_refusals,
-    version_warnings,
-    with_default_versions,
-)
 from oxide_components.cluster.identity.props import IdentityProps
-from oxide_components.cluster.identity.recorded_defaults import recorded_defaults
-from oxide_components.cluster.identity.refusals import (
-    address_conflicts,
-    change_refusal,
-    gateway_api_refusal,
-    lower_generation,
-    omitted_pools_refusal,
-)
-from oxide_components.cluster.identity.standalone_state import standalone_refusal
-from oxide_components.cluster.identity.taken_names import other_stack_warning, taken_refusal
-from oxide_components.cluster.identity.temporary_address import detection_refusal, temporary_cidrs
 from oxide_components.cluster.machine_config.config_validation import (
     config_refusals,
     need_refusals,
     with_default_protections,
     with_validation_state,
 )
-from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.common.mocked import required
 from oxide_components.common.process.progress import log_info, log_warning
-from oxide_components.engine.component import unknown_if_skipped
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
-from oxide_components.settings.checks.upgrade_steps import (
+from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
+lazy from oxide_components.clients.talos.talosctl import client_problem
+lazy from oxide_components.cluster.hetzner.placeholder_key import remove_ssh_key
+lazy from oxide_components.cluster.hetzner.project import Project
+lazy from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
+lazy from oxide_components.cluster.identity.admin_address import (
+    closed_firewall_warning,
+    detect_admin_cidrs,
+)
+lazy from oxide_components.cluster.identity.desired_versions import (
+    gateway_outage_warning,
+    has_new_versions,
+    version_refusals,
+    version_warnings,
+    with_default_versions,
+)
+lazy from oxide_components.cluster.identity.recorded_defaults import recorded_defaults
+lazy from oxide_components.cluster.identity.refusals import (
+    address_conflicts,
+    change_refusal,
+    gateway_api_refusal,
+    lower_generation,
+    omitted_pools_refusal,
+)
+lazy from oxide_components.cluster.identity.standalone_state import standalone_refusal
+lazy from oxide_components.cluster.identity.taken_names import other_stack_warning, taken_refusal
+lazy from oxide_components.cluster.identity.temporary_address import (
+    detection_refusal,
+    temporary_cidrs,
+)
+lazy from oxide_components.cluster.run_data.handovers import Handovers
+lazy from oxide_components.common.mocked import required
+lazy from oxide_components.engine.component import unknown_if_skipped
+lazy from oxide_components.settings.checks.upgrade_steps import (
     newer_versions,
 )
-from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 
 
 class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):

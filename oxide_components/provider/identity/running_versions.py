@@ -22,7 +22,6 @@ from oxide_components.cluster.identity.running_versions import (
     observed_versions,
 )
 from oxide_components.cluster.nodes.node_info import NodeInfo
-from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import (
     cast_input,
@@ -30,6 +29,7 @@ from oxide_components.engine.properties import (
     is_known,
 )
 from oxide_components.engine.resource import Resource
+lazy from oxide_components.engine.dependencies import without_dependencies
 
 from .cluster_identity import ClusterIdentity
 

@@ -4,18 +4,6 @@ from contextlib import suppress
 from dataclasses import replace
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
-from oxide_components.cluster.nodes.kubernetes_upgrade import (
-    ManifestsError,
-    check_step,
-    label_if_possible,
-    not_at_version,
-    reached_version,
-    unregistered_nodes,
-    upgrade,
-)
-from oxide_components.cluster.nodes.preview.announcement import Effect, announce
-from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.nodes.upgrade_props import KubernetesVersionProps
 from oxide_components.common.facts.naming import (
     LABEL_KUBERNETES,
@@ -29,6 +17,18 @@ from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.clients.kubernetes.talos_manifests import coredns_reset_warning
+lazy from oxide_components.cluster.nodes.kubernetes_upgrade import (
+    ManifestsError,
+    check_step,
+    label_if_possible,
+    not_at_version,
+    reached_version,
+    unregistered_nodes,
+    upgrade,
+)
+lazy from oxide_components.cluster.nodes.preview.announcement import Effect, announce
+lazy from oxide_components.cluster.nodes.servers import Servers
 
 
 class KubernetesVersionLifeCycle(LifeCycle[KubernetesVersionProps]):

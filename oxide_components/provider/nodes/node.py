@@ -10,51 +10,51 @@ from oxide_components.clients.hetzner import api as hetzner_api
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.pods import Pod
-from oxide_components.clients.talos.node_api import TalosNode
-from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.attachment import ServerDrift
-from oxide_components.cluster.hetzner.server_losses import warn_of_losses
 from oxide_components.cluster.hetzner.stock import refuse_unchecked_replacement
-from oxide_components.cluster.nodes import (
+from oxide_components.cluster.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
+from oxide_components.cluster.nodes.node_info import NodeInfo
+from oxide_components.cluster.nodes.node_props import NodeProps
+from oxide_components.common.facts.nodes import recreation_command
+from oxide_components.common.process.progress import log_info, log_warning
+from oxide_components.engine.compression import pack, unpack
+from oxide_components.engine.life_cycle import LifeCycle
+from oxide_components.engine.properties import cast_input, dump, is_known
+from oxide_components.engine.resource import Resource
+from oxide_components.errors import OxideError, listed
+from oxide_components.settings.policy import never_failing
+lazy from oxide_components.clients.talos.node_api import TalosNode
+lazy from oxide_components.clients.talos.talosctl import Talosctl
+lazy from oxide_components.cluster.hetzner.server_losses import warn_of_losses
+lazy from oxide_components.cluster.nodes import (
     config_change,
     disk_key,
     journal,
     older_releases,
     server_type_checks,
 )
-from oxide_components.cluster.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
-from oxide_components.cluster.nodes.node_info import NodeInfo
-from oxide_components.cluster.nodes.node_props import NodeProps
-from oxide_components.cluster.nodes.preview import changes as planned
-from oxide_components.cluster.nodes.preview.announcement import (
+lazy from oxide_components.cluster.nodes.preview import changes as planned
+lazy from oxide_components.cluster.nodes.preview.announcement import (
     MAY_RESTART,
     Effect,
     PlannedChange,
     announce,
     tell_plan,
 )
-from oxide_components.cluster.nodes.preview.removals import quick_forecast
-from oxide_components.cluster.nodes.preview.restarts import announce_repairs, preview_restart
-from oxide_components.cluster.nodes.servers import Servers
-from oxide_components.cluster.nodes.steps import config_changes, is_spared, needs_type
-from oxide_components.cluster.nodes.view import NodeView
-from oxide_components.cluster.run_data.deletion_blocks import require_removed
-from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Restart
-from oxide_components.cluster.scheduling.refusals import LeftBehindError
-from oxide_components.common.facts.nodes import recreation_command
-from oxide_components.common.process.progress import log_info, log_warning
-from oxide_components.engine.command_line import engine_command
-from oxide_components.engine.compression import pack, unpack
-from oxide_components.engine.life_cycle import LifeCycle
-from oxide_components.engine.properties import cast_input, dump, is_known
-from oxide_components.engine.resource import Resource
-from oxide_components.errors import OxideError, listed
-from oxide_components.settings.checks.upgrade_steps import talos_step_problem
-from oxide_components.settings.policy import never_failing
+lazy from oxide_components.cluster.nodes.preview.removals import quick_forecast
+lazy from oxide_components.cluster.nodes.preview.restarts import announce_repairs, preview_restart
+lazy from oxide_components.cluster.nodes.servers import Servers
+lazy from oxide_components.cluster.nodes.steps import config_changes, is_spared, needs_type
+lazy from oxide_components.cluster.nodes.view import NodeView
+lazy from oxide_components.cluster.run_data.deletion_blocks import require_removed
+lazy from oxide_components.cluster.run_data.handovers import Handovers
+lazy from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Restart
+lazy from oxide_components.cluster.scheduling.refusals import LeftBehindError
+lazy from oxide_components.engine.command_line import engine_command
+lazy from oxide_components.settings.checks.upgrade_steps import talos_step_problem
 
-from .node_labels import label_changes
-from .node_update import take_turn
+lazy from .node_labels import label_changes
+lazy from .node_update import take_turn
 
 _RESUMES = "resumes its unfinished change"
 

@@ -10,11 +10,9 @@ from dataclasses import replace
 
 import pulumi
 
-from oxide_components.cluster.nodes.config_change import ineffective_settings
 from oxide_components.cluster.nodes.inputs import WantedSystem
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.cluster.nodes.node_props import NodeConfigProps
-from oxide_components.cluster.run_data.handovers import Handovers, OlderRecord
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
 from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.engine.compression import pack
@@ -22,6 +20,8 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import cast_input, is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.nodes.config_change import ineffective_settings
+lazy from oxide_components.cluster.run_data.handovers import Handovers, OlderRecord
 
 
 class NodeConfigLifeCycle(LifeCycle[NodeConfigProps]):

@@ -4,15 +4,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
-from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.inputs import DrainInputs
-from oxide_components.cluster.nodes.preview.announcement import tell_plan
-from oxide_components.cluster.nodes.preview.removals import preview_removals, warn_of_server_losses
-from oxide_components.cluster.nodes.removal import ProtectedError, remove_nodes
-from oxide_components.cluster.nodes.user_conditions import OF_REMOVED_POOL, UnmetConditionError
-from oxide_components.cluster.run_data import deletion_blocks
-from oxide_components.cluster.scheduling.forecast import NO_CHANGE
-from oxide_components.cluster.scheduling.refusals import LeftBehindError
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.common.process.progress import log_info, log_warning
@@ -20,6 +12,17 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known, record
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError, listed
+lazy from oxide_components.cluster.hetzner.project import Project
+lazy from oxide_components.cluster.nodes.preview.announcement import tell_plan
+lazy from oxide_components.cluster.nodes.preview.removals import (
+    preview_removals,
+    warn_of_server_losses,
+)
+lazy from oxide_components.cluster.nodes.removal import ProtectedError, remove_nodes
+lazy from oxide_components.cluster.nodes.user_conditions import OF_REMOVED_POOL, UnmetConditionError
+lazy from oxide_components.cluster.run_data import deletion_blocks
+lazy from oxide_components.cluster.scheduling.forecast import NO_CHANGE
+lazy from oxide_components.cluster.scheduling.refusals import LeftBehindError
 
 
 @record

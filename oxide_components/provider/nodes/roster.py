@@ -21,15 +21,7 @@ import pulumi
 
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT, REQUEST_TIMEOUT, with_retry_advice
 from oxide_components.cluster.nodes.connection import answering, working_api
-from oxide_components.cluster.nodes.journal import Do
-from oxide_components.cluster.nodes.preview.announcement import tell_plan
-from oxide_components.cluster.nodes.preview.removals import preview_removals, warn_of_server_losses
-from oxide_components.cluster.nodes.removal import leaving_order, remove_nodes
 from oxide_components.cluster.nodes.roster_props import RosterProps, new_nodes
-from oxide_components.cluster.nodes.servers import Servers
-from oxide_components.cluster.run_data import deletion_blocks
-from oxide_components.cluster.run_data.handovers import Handovers
-from oxide_components.cluster.scheduling.forecast import Change, Removal
 from oxide_components.common.facts.naming import (
     LABEL_POOL,
     ROLE_CONTROL_PLANE,
@@ -38,16 +30,27 @@ from oxide_components.common.facts.naming import (
 )
 from oxide_components.common.facts.nodes import Endpoint, PlannedNode
 from oxide_components.common.process.progress import log_facts, log_info
-from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle, UnfinishedError
 from oxide_components.engine.properties import is_known
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError, UntouchedError
+lazy from oxide_components.cluster.nodes.journal import Do
+lazy from oxide_components.cluster.nodes.preview.announcement import tell_plan
+lazy from oxide_components.cluster.nodes.preview.removals import (
+    preview_removals,
+    warn_of_server_losses,
+)
+lazy from oxide_components.cluster.nodes.removal import leaving_order, remove_nodes
+lazy from oxide_components.cluster.nodes.servers import Servers
+lazy from oxide_components.cluster.run_data import deletion_blocks
+lazy from oxide_components.cluster.run_data.handovers import Handovers
+lazy from oxide_components.cluster.scheduling.forecast import Change, Removal
+lazy from oxide_components.engine.command_line import engine_command
 
-from . import roster_repairs
-from .roster_access import announce_closing, close_expired_access
-from .roster_quota import make_room, needs_room
-from .roster_refusals import (
+lazy from . import roster_repairs
+lazy from .roster_access import announce_closing, close_expired_access
+lazy from .roster_quota import make_room, needs_room
+lazy from .roster_refusals import (
     kind_refusal,
     move_refusal,
     name_refusal,

@@ -3,10 +3,10 @@
 from oxide_components.clients.hetzner import api
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.cluster.hetzner.ownership import stack_label_in
-from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 
 
 def expired_access(cluster: ClusterAccess) -> list[Access]:

@@ -4,13 +4,13 @@ from collections.abc import Collection
 from contextlib import suppress
 from typing import Any
 
-from oxide_components.cluster.hetzner.address_swap import remove_primary_ip
-from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 from oxide_components.cluster.hetzner.project import REMOVAL_TIMEOUT, Project, remove_server
 from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.common.facts.naming import LABEL_UID, ROLE_CONTROL_PLANE, node_name
 from oxide_components.common.process.progress import log_info, stop_if_interrupted
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.address_swap import remove_primary_ip
+lazy from oxide_components.cluster.hetzner.deletion_refusals import is_protected
 
 
 def make_room(news: RosterProps, left: Collection[str], staying: Collection[str]) -> None:

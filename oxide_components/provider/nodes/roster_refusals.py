@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from oxide_components.cluster.hetzner.conflicts import conflicts
-from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
 from oxide_components.cluster.nodes.omitted_pools import is_composed, omission_refusal
 from oxide_components.cluster.nodes.roster_props import RosterProps, new_nodes
 from oxide_components.cluster.nodes.servers import Servers
@@ -14,7 +13,8 @@ from oxide_components.common.facts.naming import ROLE_WORKER
 from oxide_components.common.facts.nodes import PlannedNode
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
-from oxide_components.messages.config_commands import set_command
+lazy from oxide_components.cluster.hetzner.deletion_refusals import deletion_refusal
+lazy from oxide_components.messages.config_commands import set_command
 
 _MOST_AT_ONCE = 2
 

@@ -14,11 +14,8 @@ from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.cluster.nodes import journal, older_releases, unreachable
 from oxide_components.cluster.nodes.connection import fetched_kubeconfig, issued_kubeconfig
 from oxide_components.cluster.nodes.inputs import ChangeInputs
-from oxide_components.cluster.nodes.loop import repair
-from oxide_components.cluster.nodes.preview.restarts import announce_repairs
 from oxide_components.cluster.nodes.servers import Servers
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.nodes import Endpoint
@@ -26,6 +23,9 @@ from oxide_components.common.process.progress import is_interrupted, log_warning
 from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.properties import is_known
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.nodes import journal, older_releases, unreachable
+lazy from oxide_components.cluster.nodes.loop import repair
+lazy from oxide_components.cluster.nodes.preview.restarts import announce_repairs
 
 from .node_config import is_resolved
 

@@ -19,11 +19,11 @@ from oxide_components.cluster.nodes.running_kubernetes import (
     first_start_advice,
     oldest_api_server,
 )
-from oxide_components.engine.dependencies import without_dependencies
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import dump, is_known
 from oxide_components.engine.resource import Resource
-from oxide_components.messages.config_commands import set_command
+lazy from oxide_components.engine.dependencies import without_dependencies
+lazy from oxide_components.messages.config_commands import set_command
 
 
 class RunningKubernetesLifeCycle(LifeCycle[RunningKubernetesProps]):

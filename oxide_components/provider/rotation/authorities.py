@@ -19,7 +19,6 @@ from typing import Final
 
 import pulumi
 
-from oxide_components.cluster.rotation.keyring import Keyring
 from oxide_components.cluster.rotation.next_pass import (
     AuthoritiesProps,
     first_keyring,
@@ -29,6 +28,7 @@ from oxide_components.common.facts.rotation import PAGE, Pass
 from oxide_components.common.process.progress import log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
+lazy from oxide_components.cluster.rotation.keyring import Keyring
 
 _EFFECTS: Final = {
     Pass.ACCEPT: (

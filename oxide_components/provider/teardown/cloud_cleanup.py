@@ -3,20 +3,20 @@
 from contextlib import suppress
 
 from oxide_components.clients.hetzner.api import HetznerError
-from oxide_components.cluster.hetzner.project import (
-    REMOVAL_TIMEOUT,
-    Project,
-)
 from oxide_components.cluster.teardown.leftovers import (
     CloudCleanupProps,
     Leftovers,
     remaining_servers,
     remove_autoscaled,
 )
-from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.project import (
+    REMOVAL_TIMEOUT,
+    Project,
+)
+lazy from oxide_components.engine.command_line import engine_command
 
 
 class CloudCleanupLifeCycle(LifeCycle[CloudCleanupProps]):

@@ -8,12 +8,6 @@ those could not be deleted, so the destroy stops while the cluster is still inta
 from contextlib import suppress
 from dataclasses import replace
 
-from oxide_components.cluster.hetzner.project import Project
-from oxide_components.cluster.state.records import CleanupRecord
-from oxide_components.cluster.state.stack_objects import read_stack_state
-from oxide_components.cluster.storage.kept_volumes import (
-    withdrawn_deletion_refusal,
-)
 from oxide_components.cluster.teardown.obstacles import (
     DestroyGuardProps,
     destroy_refusal,
@@ -22,10 +16,16 @@ from oxide_components.cluster.teardown.obstacles import (
     with_state_advice,
 )
 from oxide_components.common.process.progress import log_info
-from oxide_components.engine.command_line import engine_command
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.project import Project
+lazy from oxide_components.cluster.state.records import CleanupRecord
+lazy from oxide_components.cluster.state.stack_objects import read_stack_state
+lazy from oxide_components.cluster.storage.kept_volumes import (
+    withdrawn_deletion_refusal,
+)
+lazy from oxide_components.engine.command_line import engine_command
 
 
 class DestroyGuardLifeCycle(LifeCycle[DestroyGuardProps]):
