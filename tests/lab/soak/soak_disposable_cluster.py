@@ -54,6 +54,10 @@ def _clean_up(job: Reader) -> None:
     job.run(REMOVE_STACK)
 
 
+def test_each_command_names_its_stack() -> None:
+    assert all(" pr-42" in command for command in (*RECIPE, USE_IMAGE))
+
+
 def test_the_image_of_the_first_cluster_outlives_it(job: Reader) -> None:
     before = _snapshots(job.stack)
     job.run(UP)
