@@ -26,6 +26,7 @@ _KEEP_NODE: Final = (
 )
 _OWN_CLUSTER: Final = ("the autoscaler must use its service account in this cluster", _REMOVE)
 _OWN_LEASE: Final = ("the autoscaler's Role allows only its default Lease", _REMOVE)
+_LOGS_KEYS: Final = "from level 5, the autoscaler logs each new server's machine config and tokens"
 
 RESERVED: Final = frozendict(
     {
@@ -50,6 +51,7 @@ RESERVED: Final = frozendict(
             "Oxide sets it for nodes that wait for Cilium",
             "use the flag startup-taint-prefix for your own taints",
         ),
+        "vmodule": (_LOGS_KEYS, "use the flag v, with 4 or less"),
         "kubeconfig": _OWN_CLUSTER,
         "kubernetes": _OWN_CLUSTER,
         "namespace": ("the autoscaler's Role is in kube-system", _REMOVE),
@@ -103,6 +105,12 @@ def _conflicts(
             "nodes despite local data, and create no nodes for them"
         )
         yield Problem(path, shown, reason, "use 0 or less")
+    elif name == "v" and any(map(_is_above_four, values)):
+        yield Problem(path, shown, f"is too high, because {_LOGS_KEYS}", "use 4 or less")
+
+
+def _is_above_four(text: str) -> bool:
+    return re.fullmatch(r"\+?0*([5-9]|[1-9]\d+)", text) is not None
 
 
 def _is_positive(text: str) -> bool:

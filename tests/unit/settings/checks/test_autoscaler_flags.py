@@ -69,6 +69,9 @@ def test_a_list_of_flags_keeps_a_repeated_one():
         ({"--": "x"}, "is not the name of a flag"),
         ({"scan-interval": "5s", "scan_interval": "6s"}, "is the same flag as scan-interval"),
         ({"v": None}, "is not a single value"),
+        ({"v": 5}, "machine config and tokens; use 4 or less"),
+        ({"--v": ["2", "+010"]}, "use 4 or less"),
+        ({"vmodule": "hetzner*=9"}, "use the flag v, with 4 or less"),
         ({"feature-gates": {"A": True}}, "is not a single value"),
     ],
 )
