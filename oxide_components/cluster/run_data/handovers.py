@@ -25,7 +25,7 @@ another stack. `tests/model/test_skipped_writers.py` tests the last column.
 | server_listing   | `Bootstrap.check`        | Nothing warns of a deleted or unrecorded server. |
 |                  |                          | Repairs are announced from `nodes/servers`.      |
 | is_image_current | `TalosImage`             | A new node is asked for its schematic.           |
-| has_new_image    | `TalosImage.create`      | `TalosImage.delete` deletes the snapshot.        |
+| is_image_wanted  | `TalosImage.check`       | `TalosImage.delete` deletes the snapshot.        |
 | previewed_health | `Roster` or `Node.diff`  | The preview has allowed for any restart.         |
 | declared         | `Deletion.check`         | `Deletion.delete` deletes, if nothing blocks it. |
 | recorded_id      | `Node.delete`, and a     | The object is searched by its name and labels.   |
@@ -85,7 +85,7 @@ class Handovers(ClusterData):
         self._without_server: Set[str] | None = None
         self._server_listing: ServerListing | None = None
         self._images: dict[str, bool] = {}
-        self._new_images: dict[str, bool] = {}
+        self._wanted_images: dict[str, bool] = {}
         self._previewed_health: dict[str, PreviewedHealth] = {}
         self._declared: Set[tuple[Kind, str]] | None = None
         self._recorded_ids: dict[tuple[Kind, str], str] = {}
@@ -166,12 +166,12 @@ class Handovers(ClusterData):
         """Return whether an image has the desired Talos. After a failed build, it has not."""
         return self._images.get(image_id)
 
-    def record_new_image(self, architecture: str) -> None:
-        self._new_images[architecture] = True
+    def record_wanted_image(self, architecture: str) -> None:
+        self._wanted_images[architecture] = True
 
-    def has_new_image(self, architecture: str) -> bool | None:
-        """Return whether a resource that this run has created manages this snapshot."""
-        return self._new_images.get(architecture)
+    def is_image_wanted(self, architecture: str) -> bool | None:
+        """Return whether the program declares a snapshot for an architecture."""
+        return self._wanted_images.get(architecture)
 
     def record_previewed_health(self, node: str, health: PreviewedHealth) -> None:
         self._previewed_health[node] = health

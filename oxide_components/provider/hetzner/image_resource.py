@@ -1,5 +1,6 @@
 """The `TalosImage` resource, which manages a Talos snapshot that Oxide builds."""
 
+from collections.abc import Iterable
 from dataclasses import replace
 
 import pulumi
@@ -59,6 +60,10 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
     created.
     """
 
+    def check(self, _olds: TalosImageProps | None, news: TalosImageProps) -> Iterable[str]:
+        Handovers.of(news).record_wanted_image(news.architecture)
+        return ()
+
     def diff(self, olds: TalosImageProps, news: TalosImageProps) -> bool:
         """
         Return whether the Talos version, the schematic, the cluster's unique ID or the custom
@@ -82,9 +87,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def create(self, props: TalosImageProps) -> TalosImageProps:
         """Build the snapshot, or adopt it if a killed run has already built it."""
-        image_id = talos_snapshot(props, props.location)
-        Handovers.of(props).record_new_image(props.architecture)
-        return _finished(props, image_id, None)
+        return _finished(props, talos_snapshot(props, props.location), None)
 
     def update(self, olds: TalosImageProps, news: TalosImageProps) -> TalosImageProps:
         """
@@ -113,7 +116,7 @@ class TalosImageLifeCycle(LifeCycle[TalosImageProps]):
 
     def delete(self, props: TalosImageProps) -> None:
         """Delete the snapshot, unless the resource has only got a new URN."""
-        if Handovers.of(props).has_new_image(props.architecture):
+        if Handovers.of(props).is_image_wanted(props.architecture):
             return
         remove_snapshots(
             props.run.account, props.cluster_name, props.architecture, uid=props.uid, urn=props.urn
