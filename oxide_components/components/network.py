@@ -1,5 +1,7 @@
 """Declares the private network of a cluster, with a subnet for each role."""
 
+from functools import partial
+from ipaddress import IPv4Network
 from typing import Unpack, cast
 
 import pulumi
@@ -15,6 +17,7 @@ from .arguments.given import NO_ARGS, given_arguments
 from .arguments.spec_types import NetworkSpec
 from .base.part import Part
 from .guards.moved import refuse_if_moved
+from .guards.shared_network import claim_subnet
 
 
 class Network(Part):
@@ -84,12 +87,15 @@ class Network(Part):
             )
             before = [route]
 
-        def subnet(role: str, cidr: str, after: list[pulumi.Resource]) -> hcloud.NetworkSubnet:
+        def subnet(
+            role: str, cidr: IPv4Network, after: list[pulumi.Resource]
+        ) -> hcloud.NetworkSubnet:
+            claim = partial(claim_subnet, config.cluster_name, cidr)
             return hcloud.NetworkSubnet(
                 f"{name}-{role}",
-                network_id=self.network_id,
+                network_id=self.network_id if network else self.network_id.apply(claim),
                 type="cloud",
-                ip_range=cidr,
+                ip_range=str(cidr),
                 network_zone=config.network_zone,
                 opts=self.child_options(
                     depends_on=after,
@@ -98,8 +104,8 @@ class Network(Part):
                 ),
             )
 
-        control = subnet("control", str(config.network.control_plane_subnet), before)
-        worker = subnet("worker", str(config.network.worker_subnet), [control])
+        control = subnet("control", config.network.control_plane_subnet, before)
+        worker = subnet("worker", config.network.worker_subnet, [control])
         self.control_subnet_id = control.id
         self.worker_subnet_id = worker.id
         self.last = worker

@@ -155,3 +155,26 @@ def test_a_wrong_guess_gets_a_working_line_under_the_mocks_alone() -> None:
 def test_a_cluster_takes_no_network_component() -> None:
     with pytest.raises(pulumi.RunError, match=r'write network=\{"id": '):
         _run(CLUSTER, 'network=oxide.Network("network", network_id=own.id)')
+
+
+SECOND = """
+ranges = {"pod_cidr": "10.244.0.0/17", "service_cidr": "10.96.0.0/21", "control_planes": 1}
+first = {"id": own.id, "cidr": "10.0.0.0/16", "worker_subnet": "10.0.2.0/24"}
+oxide.Cluster("a", network=first, **ranges)
+oxide.Cluster("b", network=first | ARGUMENTS, **ranges)
+"""
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_two_new_clusters_cannot_have_the_same_subnets() -> None:
+    with pytest.raises(
+        pulumi.RunError, match=r"subnet 10\.0\.[02]\.0/24 of the cluster . overlaps"
+    ):
+        _run(SECOND, "{}")
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_two_new_clusters_share_a_network_with_their_own_subnets() -> None:
+    others = '{"control_plane_subnet": "10.0.3.0/24", "worker_subnet": "10.0.4.0/24"}'
+
+    assert len(set(_subnets(_run(SECOND, others)))) == 5
