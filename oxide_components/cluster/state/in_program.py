@@ -111,6 +111,6 @@ def alias_advice(state: State, old_child: str) -> str:
     urns = (resource.urn for resource in state.resources)
     old = max((urn for urn in urns if named.startswith(f"{urn}-")), key=len, default="<old URN>")
     return (
-        "If you added, removed, renamed or moved the component, revert that, or add this to its "
-        f'resource options: aliases=["{old}"]'
+        "If you renamed, moved or removed the component, revert that, or declare it under the name "
+        f'in this message, with this resource option: aliases=["{old}"]'
     )
