@@ -75,7 +75,7 @@ def test_a_finished_snapshot_of_an_earlier_run_is_used(snapshot: int) -> None:
 def test_a_snapshot_is_deleted_unless_a_new_resource_has_adopted_it(
     snapshot: int, is_adopted: bool
 ) -> None:
-    """A new parent of the `Image` creates one resource. That run or a later one deletes the other."""
+    """A new parent of the `Image` creates one resource. Any later step can delete the other."""
     life_cycle = DictLifeCycle(TalosImageLifeCycle())
     if is_adopted:
         life_cycle.check(WANTED, WANTED)
