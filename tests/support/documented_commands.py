@@ -23,7 +23,7 @@ SETTING = re.compile(r"pulumi config (set|rm) [^&]+")
 
 NOT_RUN = {
     r"pulumi (stack init prod$|up$|config set --secret hcloud:token)": "the fixture `stack` runs it",
-    r"pulumi (config set (controlPlanes 1|workers 1|--path talos\.image .*)$|up --yes)": "soak_disposable_cluster.py::test_a_cluster_with_a_pvc_and_a_load_balancer_leaves_only_the_shared_image",
+    r".* pr-42\b": "soak_disposable_cluster.py::test_a_cluster_with_a_pvc_and_a_load_balancer_leaves_only_the_shared_image",
     r"pulumi (stack init|up --suppress-outputs|up --parallel)": "the fixture `stack` runs it with other arguments",
     r"talosctl -e 10\.|kubectl --server https://10\.": "it needs Tailscale's route to the private network",
     r"kubectl .* port-forward ": "the emulated pods serve nothing",
