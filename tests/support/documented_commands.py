@@ -37,6 +37,7 @@ NOT_RUN = {
     r"talosctl rollback": "it follows a choice in the boot menu, which no node of the lab has",
     r"git rm": "it is for checkouts by Git for Windows",
     r"pulumi stack rm": "soak_leaving_oxide.py::test_a_cluster_outlives_its_stack",
+    r"pulumi config set --path network\.id ": "it is for a new cluster, and this one has its own network",
     r"pulumi cancel": "it would end the run of a test",
     r"uv (add|run oxide init)": "test_existing_program.py::test_an_existing_program_gets_the_composed_cluster_of_the_readme",
     r'pulumi install|pulumi config set podCidr |eval "\$\(\.venv/bin/oxide ': "test_existing_program.py::test_a_fresh_clone_creates_a_cluster_as_documented",
