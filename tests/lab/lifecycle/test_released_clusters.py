@@ -87,6 +87,11 @@ def test_a_newer_oxide_touches_no_node_and_destroys_the_cluster(
     assert stack.cloud_objects() == {}
 
 
+def _power_off(stack: Stack) -> None:
+    for server in stack.cloud.servers.get_all(label_selector=f"cluster={stack.name}"):
+        server.power_off().wait_until_finished()
+
+
 def _classes(stack: Stack) -> dict[str, tuple[str, bool]]:
     """The policy of each storage class, and whether it is the default one."""
     return {
@@ -147,8 +152,7 @@ def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new
     (new.project / "secrets.yaml").write_text(old.oxide("secrets").stdout)
     snapshot = str(old.project / SNAPSHOT)
     new.set_all({"backup.secretsFile": "./secrets.yaml", "backup.restoreFrom": snapshot})
-    for server in old.cloud.servers.get_all(label_selector=f"cluster=plain-{suffix}"):
-        server.power_off().wait_until_finished()
+    _power_off(old)
     new.up()
     new.unset("backup")
     new.ok("up", "--refresh", "--yes")
@@ -162,7 +166,9 @@ def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new
     new.up()
     assert {policy for policy, _ in _classes(new).values()} == {"Retain"}
 
-    # The restored cluster may have attached a volume of the old one.
+    # While the restored cluster runs, it can attach a volume of the old one at any moment. The
+    # destroy would then rightly ask to save the passphrase for that volume too.
+    _power_off(new)
     save_passphrase(new)
     new.destroy()
     old.set("deleteVolumes", True)
