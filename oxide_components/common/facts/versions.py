@@ -125,6 +125,7 @@ TALOS_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
     Minor(1, 12): _span(30, 35),
     Minor(1, 13): _span(31, 36),
     Minor(1, 14): _span(32, 37),
+    Minor(1, 15): _span(33, 38),
 }
 """
 The Kubernetes minor versions that each Talos minor version supports.
@@ -141,7 +142,7 @@ TALOS_ETCD: Final[dict[Minor, Minor]] = {
 }
 """
 The etcd minor version of each Talos minor version. Source: `DefaultEtcdVersion` in
-pkg/machinery/constants of siderolabs/talos; for 1.15, on the main branch before its release.
+pkg/machinery/constants of siderolabs/talos.
 """
 
 CILIUM_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
@@ -186,15 +187,18 @@ The end-of-life date of each Kubernetes minor version, 14 months after its relea
 Source: content/en/releases/patch-releases.md in kubernetes/website.
 """
 
-TALOS_ENDS: Final[dict[Minor, date]] = {Minor(1, 13): date(2026, 9, 3)}
+TALOS_ENDS: Final[dict[Minor, date]] = {
+    Minor(1, 13): date(2026, 9, 3),
+    Minor(1, 14): date(2026, 12, 23),
+}
 """
 The end of community support of each Talos minor version, which is the release date of the next one.
 
-Source: Talos' support matrix, and the release of v1.14.0.
+Source: Talos' support matrix, and the releases of v1.14.0 and v1.15.0.
 """
 
-TALOS_PLANNED_END: Final = Minor(1, 14), date(2026, 12, 27)
-"""The newest known Talos version, and the support matrix's tentative date for its successor."""
+TALOS_PLANNED_END: Final = Minor(1, 15), date(2027, 4, 22)
+"""The newest known Talos version, and its successor's date as estimated from `_TALOS_CADENCE`."""
 
 _TALOS_CADENCE: Final = timedelta(days=120)
 """The usual time between two minor versions of Talos."""
@@ -211,9 +215,9 @@ KUBERNETES_RELEASES: Final = {
 
 CILIUM_RELEASES: Final = {Minor(1, 18): "1.18.17", Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.6"}
 
-TALOS_RELEASES: Final = {Minor(1, 13): "1.13.14", Minor(1, 14): "1.14.9"}
+TALOS_RELEASES: Final = {Minor(1, 13): "1.13.14", Minor(1, 14): "1.14.9", Minor(1, 15): "1.15.1"}
 """
-The newest patch release of each Talos minor version as of December 2026. Messages suggest these
+The newest patch release of each Talos minor version as of January 2027. Messages suggest these
 versions to the user.
 """
 
