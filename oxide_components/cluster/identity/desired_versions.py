@@ -19,7 +19,7 @@ from oxide_components.settings.checks.upgrade_steps import (
     cilium_step_problem,
     deadline,
 )
-from oxide_components.settings.checks.version_skew import UNTESTED, skew_problems
+from oxide_components.settings.checks.version_skew import UNTESTED, kernel_problem, skew_problems
 from oxide_components.settings.policy import never_failing
 
 from .props import IdentityProps
@@ -59,7 +59,27 @@ def version_refusals(olds: IdentityProps | None, news: IdentityProps) -> list[st
     refusals = [problem.text() for problem in problems]
     if olds and (step := cilium_step_problem(olds.cilium_version, news.cilium_version)):
         refusals.append(f"oxide:cilium.version: {step}")
+    if crash := _kernel_refusal(olds, news):
+        refusals.append(crash)
     return refusals
+
+
+def _kernel_refusal(olds: IdentityProps | None, news: IdentityProps) -> str | None:
+    """Refuse a Cilium that would crash on the nodes' Talos, during the update or after it."""
+    cilium = parse(news.cilium_version)
+    if problem := kernel_problem(parse_talos(news.talos_version), cilium):
+        # If both are set, the check of the settings has decided. It also knows the agent's image.
+        is_judged = {"talosVersion", "cilium.version"}.isdisjoint(news.unpinned or ())
+        return None if is_judged else problem.text()
+    if olds is None or olds.cilium_version == news.cilium_version:
+        return None
+    if kernel_problem(parse_talos(olds.talos_version), cilium) is None:
+        return None
+    return (
+        f"oxide:cilium.version: {cilium} crashes on the kernel of Talos {olds.talos_version}, and "
+        f"an update changes Cilium before Talos; keep {olds.cilium_version} until `pulumi up` has "
+        f"brought all nodes to Talos {news.talos_version}"
+    )
 
 
 def _too_old_refusal(news: IdentityProps) -> str | None:

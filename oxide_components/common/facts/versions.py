@@ -156,6 +156,16 @@ The Kubernetes minor versions that each Cilium minor version is tested with.
 Source: Documentation/network/kubernetes/compatibility.rst of each release branch of cilium/cilium.
 """
 
+STRICT_KERNEL_TALOS: Final = Minor(1, 15)
+"""The first Talos version with Linux 7.2 or newer, which rejects a probe of older Cilium agents."""
+
+CILIUM_FOR_STRICT_KERNEL: Final = {
+    Minor(1, 18): Version(1, 18, 14),
+    Minor(1, 19): Version(1, 19, 8),
+    Minor(1, 20): Version(1, 20, 2),
+}
+"""The first release of each Cilium minor version that starts there. Source: cilium/cilium#48016."""
+
 CILIUM_GATEWAY_API: Final[dict[Minor, str]] = {
     Minor(1, 18): "v1.3.0",
     Minor(1, 19): "v1.4.1",
@@ -213,7 +223,7 @@ KUBERNETES_RELEASES: Final = {
     Minor(1, 37): "1.37.4",
 }
 
-CILIUM_RELEASES: Final = {Minor(1, 18): "1.18.17", Minor(1, 19): "1.19.11", Minor(1, 20): "1.20.6"}
+CILIUM_RELEASES: Final = {Minor(1, 18): "1.18.18", Minor(1, 19): "1.19.12", Minor(1, 20): "1.20.6"}
 
 TALOS_RELEASES: Final = {Minor(1, 13): "1.13.14", Minor(1, 14): "1.14.9", Minor(1, 15): "1.15.1"}
 """

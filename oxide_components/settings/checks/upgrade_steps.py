@@ -10,7 +10,7 @@ from oxide_components.common.facts.talosctl_versions import MINIMUM_TALOSCTL, ta
 from oxide_components.common.facts.versions import TALOS_RELEASES, Minor, Version, parse, version_of
 from oxide_components.messages.config_commands import set_command
 
-from .version_skew import UNTESTED, skew_problems
+from .version_skew import UNTESTED, kernel_problem, skew_problems
 
 _READY_FOR_ETCD: Final[dict[Minor, Version]] = {Minor(3, 7): Version(1, 13, 1)}
 """
@@ -22,7 +22,7 @@ etcd-io/website). Talos 1.13.0 has etcd 3.6.9, and Talos 1.13.1 has etcd 3.6.11.
 """
 
 type _Versions = tuple[str, ...]
-"""The versions of Talos, Cilium and Kubernetes, in the order in which they are upgraded."""
+"""The versions of Talos, Cilium and Kubernetes."""
 
 VERSION_SETTINGS: Final = ("talosVersion", "cilium.version", "kubernetesVersion")
 _RELEASES: Final = (
@@ -206,6 +206,7 @@ def is_accepted(before: _Versions, after: _Versions, *, untested: bool = False) 
         or kubernetes_step_problem(before[2], kubernetes)
         or order_problem(before[2], talos, cilium)
         or skew_problems(*wanted, untested=untested)
+        or kernel_problem(versions.parse_talos(talos), parse(cilium))
     )
 
 

@@ -1,5 +1,6 @@
 """Validates that the versions of Talos, Kubernetes and Cilium are compatible."""
 
+import os
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
@@ -13,6 +14,7 @@ from oxide_components.common.facts.versions import (
     span_text,
     with_successor,
 )
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import Problem
 from oxide_components.settings.schema.invalid_values import until_invalid
 lazy from oxide_components.settings.schema.settings import Settings
@@ -43,6 +45,28 @@ def version_problems(settings: Settings) -> Iterator[Problem]:
     talos = versions.parse_talos(settings.talos_version)
     kubernetes = versions.parse(settings.kubernetes_version)
     yield from skew_problems(talos, kubernetes, cilium, untested=untested)
+    if (problem := kernel_problem(talos, cilium)) and not _has_own_agent(settings):
+        yield problem
+
+
+def kernel_problem(talos: Version | None, cilium: Version | None) -> Problem | None:
+    """Return an error if Cilium's agent crashes on the kernel of this Talos version."""
+    if not (talos and cilium) or talos.series < versions.STRICT_KERNEL_TALOS:
+        return None
+    oldest = versions.CILIUM_FOR_STRICT_KERNEL.get(cilium.series)
+    if oldest is None or cilium.numbers >= oldest.numbers:
+        return None
+    reason = f"crashes on the kernel of Talos {talos.series}, so nodes would have no pod network"
+    correction = "cilium.version", versions.CILIUM_RELEASES[cilium.series]
+    fix = f"use {oldest} or newer"
+    return Problem("cilium.version", str(cilium), reason, fix, correction=correction)
+
+
+def _has_own_agent(settings: Settings) -> bool:
+    """A local chart ignores the version, and the values can select another image."""
+    cilium = settings.cilium
+    keys = ("image.tag", "image.digest", "image.override")
+    return os.path.isdir(cilium.chart) or any(value_at(cilium.values, key) for key in keys)
 
 
 def with_next_conflicts(

@@ -71,14 +71,14 @@ ROWS = [
         "cilium.version",
         "1.18.1",
         "1.30 to 1.33",
-        "to 1.19.11",
+        "to 1.19.12",
     ),
     Bad(
         {"kubernetesVersion": "1.31.0", "cilium.version": "1.19.6"},
         "cilium.version",
         "1.19.6",
         "1.32 to 1.35",
-        "set cilium.version to 1.18.17",
+        "set cilium.version to 1.18.18",
     ),
     Bad(
         {"cilium.version": "1.15.0"},

@@ -436,9 +436,9 @@ def test_invalid_cluster_arguments_are_one_error_without_config_commands() -> No
 
     assert str(raised.value).splitlines()[1:] == [
         "  Cluster one:wokers: 3 is set for a key that does not exist; did you mean workers?",
-        "  Cluster one:cilium.version: v1.19 is not a full version; write 1.19.11",
+        "  Cluster one:cilium.version: v1.19 is not a full version; write 1.19.12",
         "  Cluster one:control_planes: 2 is even, so etcd tolerates no more failures than with one control plane fewer; use 1 or 3",
-        "  Cluster one:cilium.version: 1.19.11 is tested with Kubernetes 1.32 to 1.35 and not with 1.36; set cilium.version to 1.20.6, or set rollout.untested_versions to true",
+        "  Cluster one:cilium.version: 1.19.12 is tested with Kubernetes 1.32 to 1.35 and not with 1.36; set cilium.version to 1.20.6, or set rollout.untested_versions to true",
     ]
 
 
