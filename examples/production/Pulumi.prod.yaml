@@ -5,7 +5,7 @@ config:
   production:workers: 3
   production:workerServerType: cx43
   production:fallbackServerTypes: [cpx32, cpx42]
-  production:talosVersion: v1.14.9
+  production:talosVersion: v1.15.1
   production:kubernetesVersion: 1.36.8
   production:podCidr: 10.0.128.0/17 # room for 100 nodes; it cannot change later
   # Replace `current` with the CIDRs of your office or VPN.

@@ -23,8 +23,8 @@ from .svg import svg
 from .terminal import Terminal
 
 IMAGES = ROOT / "docs" / "images"
-OLD_TALOS = "v1.14.8"
-NEW_TALOS = "v1.14.9"
+OLD_TALOS = "v1.15.0"
+NEW_TALOS = "v1.15.1"
 BROKEN_NODE = "prod-worker-2"
 CHART_VERSIONS = {
     "hcloud-cloud-controller-manager": versions.HCLOUD_CCM_CHART_VERSION,

@@ -1,7 +1,7 @@
 """
 The names of the official cluster autoscaler's flags, and how it rejects others.
 
-Source: config/flags/flags.go and main.go at the tag cluster-autoscaler-1.36.1 of
+Source: config/flags/flags.go and main.go at the tag cluster-autoscaler-1.36.2 of
 kubernetes/autoscaler, with the flags that klog and component-base add.
 """
 

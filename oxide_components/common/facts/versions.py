@@ -6,24 +6,23 @@ from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta
 from typing import Final, Self
 
-DEFAULT_TALOS_VERSION: Final = "v1.14.9"
+DEFAULT_TALOS_VERSION: Final = "v1.15.1"
 DEFAULT_KUBERNETES_VERSION: Final = "1.36.8"
 DEFAULT_CILIUM_VERSION: Final = "1.20.6"
 
-HCLOUD_CCM_CHART_VERSION: Final = "1.39.2"
+HCLOUD_CCM_CHART_VERSION: Final = "1.39.3"
 """
-The default version of the Helm chart hcloud-cloud-controller-manager. Source: the changelog of
-kubermatic/kubeone, and public installation scripts that name this chart, December 2026.
+The default version of the Helm chart hcloud-cloud-controller-manager. Source: tag v1.39.3 of
+hetznercloud/hcloud-cloud-controller-manager, December 2026.
 """
 
 OLDEST_HCLOUD_CCM: Final = "1.30.1"
 """Older ones crash without the servers' `datacenter`, which Hetzner removed in July 2026."""
 
-HCLOUD_CSI_CHART_VERSION: Final = "2.24.3"
+HCLOUD_CSI_CHART_VERSION: Final = "2.25.0"
 """
-The default version of the Helm chart hcloud-csi, which has the version of its driver. Source: the
-list of images in kubermatic/kubeone, December 2026. Oxide's values are checked against the
-chart in hetznercloud/csi-driver of August 2026, which is 2.22.1.
+The default version of the Helm chart hcloud-csi, which has the version of its driver. Source: tag
+v2.25.0 of hetznercloud/csi-driver, December 2026.
 """
 
 OLDEST_HCLOUD_CSI: Final = "2.21.2"
@@ -32,16 +31,19 @@ OLDEST_HCLOUD_CSI: Final = "2.21.2"
 SAFE_HCLOUD_CSI: Final = "2.24.0"
 """Older ones do not verify a device's serial number. Source: hetznercloud/csi-driver#1457."""
 
-METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
+METRICS_SERVER_CHART_VERSION: Final = "3.14.0"
 """
-The default version of the Helm chart metrics-server. Source: charts/metrics-server/Chart.yaml of
-kubernetes-sigs/metrics-server, August 2026.
+The default version of the Helm chart metrics-server. Source: tag metrics-server-helm-chart-3.14.0
+of kubernetes-sigs/metrics-server.
 """
 
-CERTIFICATE_APPROVER_IMAGE: Final = "ghcr.io/alex1989hu/kubelet-serving-cert-approver:0.11.0"
+OLDER_METRICS_SERVER_CHART_VERSION: Final = "3.13.1"
+"""The default before Kubernetes `METRICS_SERVER_SINCE`. It supports 1.31 and newer."""
+
+CERTIFICATE_APPROVER_IMAGE: Final = "ghcr.io/alex1989hu/kubelet-serving-cert-approver:0.12.1"
 """
 The image of the controller that approves the kubelets' serving certificates. Source: release
-v0.11.0 of alex1989hu/kubelet-serving-cert-approver. Unlike that project's release names, its image
+v0.12.1 of alex1989hu/kubelet-serving-cert-approver. Unlike that project's release names, its image
 tags do not start with `v`.
 """
 
@@ -50,11 +52,11 @@ TALOS_BACKUP_IMAGE: Final = "ghcr.io/siderolabs/talos-backup:v0.1.0"
 The image for scheduled etcd backups. Source: releases of siderolabs/talos-backup, December 2026.
 """
 
-CLUSTER_AUTOSCALER_IMAGE: Final = "registry.k8s.io/autoscaling/cluster-autoscaler:v1.36.1"
+CLUSTER_AUTOSCALER_IMAGE: Final = "registry.k8s.io/autoscaling/cluster-autoscaler:v1.36.2"
 """
 The cluster autoscaler image for the default Kubernetes version. Autoscaler versions before 1.36
-cannot put Oxide's labels on the servers that they create. Source: tag cluster-autoscaler-1.36.1 of
-kubernetes/autoscaler, July 2026.
+cannot put Oxide's labels on the servers that they create. Source: tag cluster-autoscaler-1.36.2 of
+kubernetes/autoscaler.
 """
 
 # Release tags have no leading zeros. The length is limited because `int` rejects huge numbers.
@@ -85,6 +87,9 @@ The oldest Kubernetes version that `CLUSTER_AUTOSCALER_IMAGE` works with. That a
 objects of the API resource.k8s.io/v1, which older Kubernetes versions do not serve.
 """
 
+
+METRICS_SERVER_SINCE: Final = Minor(1, 34)
+"""The oldest Kubernetes version for `METRICS_SERVER_CHART_VERSION`. Source: its README.md."""
 
 SAFE_HCLOUD_CSI_SINCE: Final = Minor(1, 34)
 """The oldest Kubernetes version that `SAFE_HCLOUD_CSI` supports. Source: the driver's changelog."""
@@ -143,6 +148,12 @@ TALOS_ETCD: Final[dict[Minor, Minor]] = {
 """
 The etcd minor version of each Talos minor version. Source: `DefaultEtcdVersion` in
 pkg/machinery/constants of siderolabs/talos.
+"""
+
+LIVE_ETCD_TALOS: Final = Minor(1, 15)
+"""
+The first Talos version that restarts etcd as soon as its image or arguments change, whatever the
+other members do. Source: internal/app/machined/pkg/controllers/etcd/service.go.
 """
 
 CILIUM_KUBERNETES: Final[dict[Minor, tuple[Minor, ...]]] = {
@@ -346,6 +357,13 @@ def gateway_api_of(cilium: str) -> str:
     """
     newest = CILIUM_GATEWAY_API[max(CILIUM_GATEWAY_API)]
     return CILIUM_GATEWAY_API.get(version_of(cilium).series, newest)
+
+
+def metrics_server_chart_for(kubernetes: str) -> str:
+    """Return the default version of the chart metrics-server for a Kubernetes version."""
+    if version_of(kubernetes).series < METRICS_SERVER_SINCE:
+        return OLDER_METRICS_SERVER_CHART_VERSION
+    return METRICS_SERVER_CHART_VERSION
 
 
 def span_text(minors: Sequence[Minor]) -> str:

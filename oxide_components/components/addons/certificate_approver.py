@@ -62,6 +62,7 @@ def _pod() -> dict[str, Any]:
         "args": ["serve"],
         "env": [{"name": "NAMESPACE", "valueFrom": own_namespace}],
         "ports": [{"name": "health", "containerPort": 8080}],
+        "startupProbe": {"httpGet": {"path": "/healthz", "port": "health"}, "failureThreshold": 30},
         "livenessProbe": {"httpGet": {"path": "/healthz", "port": "health"}},
         "readinessProbe": {"httpGet": {"path": "/readyz", "port": "health"}},
         "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "32Mi"}},

@@ -185,7 +185,11 @@ class Addons:
         return [self.rollouts.wait(name, objects, addons=[CERTIFICATE_APPROVER])]
 
     def declare_late(
-        self, nodes: Sequence[NodeInfo], access: ClusterAccess, after: Sequence[pulumi.Resource]
+        self,
+        nodes: Sequence[NodeInfo],
+        access: ClusterAccess,
+        kubernetes_version: pulumi.Input[str],
+        after: Sequence[pulumi.Resource],
     ) -> list[pulumi.Resource]:
         """Declare the add-ons that are installed after all nodes are ready."""
         config = self._config
@@ -202,7 +206,8 @@ class Addons:
             resources.append(self._storage(config.addons.csi, self.credentials, finished))
         if metrics := config.addons.metrics_server:
             values = metrics_server_values(schedulable_workers=config.untainted_workers)
-            resources.append(self._release("metrics-server", metrics, values, opts))
+            default = computed(versions.metrics_server_chart_for, kubernetes_version)
+            resources.append(self._release("metrics-server", metrics, values, opts, default))
         applied = [self.rollouts.baseline, *waits_for([*after, *resources])]
         resources.append(self.rollouts.wait("addons", applied, addons=None))
         return [*resources, *etcd_backup(scope.name("etcd-backup"), config, self._kubeconfig, opts)]
@@ -255,7 +260,12 @@ class Addons:
         return fixed_secret(name, named(ENCRYPTION_SECRET), texts, self._in_cluster)
 
     def _release(
-        self, name: str, addon: Chart, values: Mapping[str, Any], opts: pulumi.ResourceOptions
+        self,
+        name: str,
+        addon: Chart,
+        values: Mapping[str, Any],
+        opts: pulumi.ResourceOptions,
+        default_version: pulumi.Input[str] = "",
     ) -> pulumi.Resource:
         """Declare an add-on's Helm release, with the user's values merged over Oxide's."""
         own: pulumi.Input[Mapping[str, Any]] = input_of(addon, lambda chart: chart.values)
@@ -271,7 +281,7 @@ class Addons:
             # Always name the release after the official chart, even if the user has set a different
             # chart.
             name=type(addon).chart,
-            version=addon.version,
+            version=addon.version or default_version,
             chart=self._config.stored("addons", addon.chart),
             repository=addon.address and self._config.stored("addons", addon.address),
             values=merged,

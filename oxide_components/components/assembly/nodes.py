@@ -112,6 +112,13 @@ def declare_rolling_update(cluster: Assembly, after: pulumi.Resource) -> list[pu
     return declare_autoscaled_pools(cluster, join, updated)
 
 
+def kubernetes_after_update(cluster: Assembly) -> pulumi.Input[str]:
+    """Return the desired Kubernetes version, or the running one while the upgrade is paused."""
+    if resource_args.pausing_setting(cluster.config):
+        return cluster.control_plane.kubernetes_version
+    return cluster.identity.kubernetes_version
+
+
 def declare_rotation_pass(
     cluster: Assembly, after: Sequence[pulumi.Resource]
 ) -> list[pulumi.Resource]:

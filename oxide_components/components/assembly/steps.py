@@ -54,7 +54,9 @@ def declare_cluster(
 
     # A change of the settings reaches the existing nodes in this step.
     updated = nodes.declare_rolling_update(cluster, after=cilium)
-    addons = cluster.addons.declare_late(cluster.nodes, cluster.control_plane.rollout, updated)
+    kubernetes = nodes.kubernetes_after_update(cluster)
+    rollout = cluster.control_plane.rollout
+    addons = cluster.addons.declare_late(cluster.nodes, rollout, kubernetes, updated)
     versions = in_cluster.declare_running_versions(cluster)
 
     last = [*updated, *addons, versions, cilium]

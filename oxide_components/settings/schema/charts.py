@@ -157,7 +157,8 @@ class MetricsServer(Chart):
     """The Helm chart of metrics-server."""
 
     official = "https://kubernetes-sigs.github.io/metrics-server/"
-    version: MetricsServerVersion = versions.METRICS_SERVER_CHART_VERSION
+    version: MetricsServerVersion = ""
+    """Version of the Helm chart. Default: 3.14.0, or 3.13.1 before Kubernetes 1.34."""
     chart: Path = "metrics-server"
 
 

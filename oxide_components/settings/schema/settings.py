@@ -431,7 +431,7 @@ class Settings(SettingsGroup):
     """
     talos_version: kinds.TalosVersion = ""
     """
-    Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this
+    Talos version, a release of 1.13 to 1.15. Default: new clusters get the version that this
     release of Oxide recommends, and existing clusters keep their version. A change drains the
     nodes.
     """

@@ -31,7 +31,7 @@ ROWS = [
         "addons.csi.version",
         "2",
         "is not a full version",
-        "write one like 2.24.3",
+        "write one like 2.25.0",
     ),
     Bad(
         {"addons": {"csi": {"chart": " "}}}, "addons.csi.chart", '" "', "is empty", "remove the key"

@@ -9,9 +9,13 @@ import yaml
 
 from oxide_components import Cluster
 from oxide_components.clients.hetzner.account import Account
+from oxide_components.common.facts.versions import (
+    METRICS_SERVER_CHART_VERSION,
+    OLDER_METRICS_SERVER_CHART_VERSION,
+)
 from oxide_components.components.addons.credentials import hcloud_credentials
 from oxide_components.components.assembly import autoscaling
-from tests.support.recording import Recorder, record, resolve
+from tests.support.recording import IDENTITY, Recorder, record, resolve
 
 RELEASE = "kubernetes:helm.sh/v3:Release"
 SECRET = "kubernetes:core/v1:Secret"
@@ -350,3 +354,21 @@ def test_the_approver_is_checked_for_conflicts_only_if_it_is_installed(has_appro
     drift = _record_cluster(metrics_server=has_approver).named("x-release-drift")
 
     assert ("kubelet-serving-cert-approver" in str(drift.inputs)) == has_approver
+
+
+@pytest.mark.parametrize(
+    ("kubernetes", "chart", "version"),
+    [
+        ("1.33.13", True, OLDER_METRICS_SERVER_CHART_VERSION),
+        ("1.34.10", True, METRICS_SERVER_CHART_VERSION),
+        ("1.34.10", {"version": "3.12.2"}, "3.12.2"),
+    ],
+)
+def test_the_default_metrics_server_supports_the_recorded_kubernetes_version(
+    monkeypatch, kubernetes, chart, version
+):
+    monkeypatch.setitem(IDENTITY, "kubernetes_version", kubernetes)
+
+    recorder = _record_cluster(metrics_server=chart)
+
+    assert recorder.named("x-metrics-server", RELEASE).inputs["version"] == version
