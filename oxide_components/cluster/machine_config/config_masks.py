@@ -27,6 +27,7 @@ _MACHINE_SECRETS: Final = {("", *path.split(".")) for path in SECRET_PATHS}
 _FREE_FORM: Final = frozenset(
     {
         *("content", "contents", "manifest"),
+        *("kubeconfig", "cloudInit"),
         *("env", "environment", "variables"),
         *("args", "command", "entrypoint"),
         *("auth", "headers", "extraManifestHeaders", "extraTags"),

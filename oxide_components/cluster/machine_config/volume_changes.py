@@ -128,6 +128,9 @@ def fixed_changes(before: str, after: str) -> Iterator[str]:
         kind, _, volume = name.partition("/")
         was = old.get(name, {})
         wanted = new.get(name, {})
+        if was.get("volumeType") == wanted.get("volumeType") == "tmpfs":
+            # Each boot creates it again.
+            continue
         is_partition = "provisioning" in was, "provisioning" in wanted
         if kind == _SYSTEM and volume in DIRECTORY_VOLUMES and not all(is_partition):
             if any(is_partition):

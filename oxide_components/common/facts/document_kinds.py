@@ -1,10 +1,11 @@
 """
 The kinds of machine config documents, by the Talos version that introduces them.
 
-Source: pkg/machinery/config of siderolabs/talos at v1.13.0 and v1.14.1. Pulumi's Talos provider is
-built with v1.13.0 of that library.
+Source: pkg/machinery/config of siderolabs/talos at v1.13.0, v1.14.9 and v1.15.1. Pulumi's Talos
+provider is built with v1.13.0 of that library.
 """
 
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from .versions import Minor, Version
@@ -42,7 +43,7 @@ PROVIDER_KINDS: Final = frozenset(
 )
 """The document kinds that Pulumi's Talos provider and Talos 1.13 can read."""
 
-NEWER_KEYS: Final = {
+_KEYS_OF_1_14: Final = {
     "DHCPv4Config": ("ignoreRoutes",),
     "ExistingVolumeConfig": ("scrub", "trim"),
     "OOMConfig": ("strictCgroupClassOrdering",),
@@ -65,14 +66,8 @@ NEWER_KEYS: Final = {
         "trim",
     ),
 }
-"""
-The keys and values that Talos 1.14 adds to existing document kinds, by kind.
 
-A new key is written as its dotted path. A new value of an existing key is written as `path=value`.
-Paths have no list indexes: `nameservers.protocol` means `protocol` in any entry of `nameservers`.
-"""
-
-NEWER_KINDS: Final = frozenset(
+_KINDS_OF_1_14: Final = frozenset(
     """
     BGPInstanceConfig CRIBaseRuntimeSpecConfig CRICustomizationConfig ContainerConfig EtcFileConfig
     FilesystemScrubConfig FilesystemTrimConfig HTTPProbeConfig ImageCacheConfig KernelModuleConfig
@@ -81,16 +76,94 @@ NEWER_KINDS: Final = frozenset(
     SysfsConfig UdevRulesConfig VethConfig DiscoveryServiceConfig
     """.split()  # noqa: SIM905
 )
+
+_TRIM_CHUNKS: Final = ("trim.chunkDelay", "trim.chunkSize", "trim.minLength")
+_SCOPE: Final = "addresses.scope"
+
+_KEYS_OF_1_15: Final = {
+    "BGPInstanceConfig": (
+        "neighbors.authPassword",
+        "neighbors.ebgpMultiHop",
+        "neighbors.gracefulRestart",
+    ),
+    "BondConfig": (_SCOPE, "primary"),
+    "BridgeConfig": (_SCOPE,),
+    "ContainerConfig": (
+        "dependsOn.network",
+        "devices",
+        "lifecycle",
+        "mounts.volume",
+        "resources.limits.swap",
+        "security.readOnlyRootFS",
+        "security.seccompProfile",
+    ),
+    "DummyLinkConfig": (_SCOPE,),
+    "EthernetConfig": ("flowControl", "selector"),
+    "ExistingVolumeConfig": _TRIM_CHUNKS,
+    "ExternalVolumeConfig": ("filesystemType=nfs", "mount.nfs"),
+    "FilesystemTrimConfig": ("chunkDelay", "chunkSize", "minLength"),
+    "KmsgLogConfig": ("extraTags",),
+    "KubeSpanConfig": ("filters.peerEndpoints",),
+    "LinkConfig": (_SCOPE,),
+    "ResolverConfig": ("hostDNS.logLevel",),
+    "SecurityProfileConfig": ("ignoreCtrlAltDelete", "selinuxCategories"),
+    "UserVolumeConfig": (
+        "mount.group",
+        "mount.mode",
+        "mount.owner",
+        "volumeType=tmpfs",
+        *_TRIM_CHUNKS,
+    ),
+    "VLANConfig": (_SCOPE,),
+    "VRFConfig": (_SCOPE,),
+    "VethConfig": (_SCOPE, f"peer.{_SCOPE}"),
+    "VolumeConfig": _TRIM_CHUNKS,
+    "WireguardConfig": (_SCOPE,),
+}
+
+_KINDS_OF_1_15: Final = frozenset(
+    """
+    CPUPartitionConfig CPUScalingConfig ContentLibraryConfig DiskSMARTConfig InlineDataVolumeConfig
+    KubeAuthenticationWebhookConfig MacVLANConfig NetworkLinkIngressConfig SeccompProfileConfig
+    StaticEndpointsConfig StoragePoolConfig VXLANConfig VirtualMachineConfig
+    VirtualMachineProfileConfig WorkloadResourceConfig
+    """.split()  # noqa: SIM905
+)
+
+NEWER_KINDS: Final = {
+    **dict.fromkeys(_KINDS_OF_1_14, Version(1, 14, 0)),
+    **dict.fromkeys(_KINDS_OF_1_15, Version(1, 15, 0)),
+    "ImagePullConfig": Version(1, 15, 1),
+}
 """
-The document kinds that are new in Talos 1.14, and do not conflict with any field that Oxide sets in
-a machine config.
+The first Talos release of each document kind that the provider cannot read, and that does not
+conflict with any field that Oxide sets in a machine config.
 """
+
+NEWER_KEYS: Final[Mapping[Version, Mapping[str, Sequence[str]]]] = {
+    Version(1, 14, 0): _KEYS_OF_1_14,
+    Version(1, 15, 0): _KEYS_OF_1_15,
+}
+"""
+The keys and values that each Talos release adds to existing document kinds, by kind.
+
+A new key is written as its dotted path. A new value of an existing key is written as `path=value`.
+Paths have no list indexes: `nameservers.protocol` means `protocol` in any entry of `nameservers`.
+"""
+
+CONTAINERD_4_TALOS: Final = Minor(1, 15)
+"""The first Talos version that gives containerd a config of version 4."""
 
 REPLACED_FIELDS: Final = {
     "CRIBaseRuntimeSpecConfig": ("overrides",),
     "BGPInstanceConfig": ("advertise", "importRoutes", "neighbors"),
+    "CPUPartitionConfig": ("virtualMachines.slices",),
+    "ContainerConfig": ("lifecycle.healthCheck", "security.seccompProfile"),
     "KubeStaticPodConfig": ("pod",),
+    "NetworkLinkIngressConfig": ("destinationAddresses",),
     "ResolverConfig": ("searchDomains.domains",),
+    "SeccompProfileConfig": ("profile",),
+    "VirtualMachineConfig": ("networking.interfaces", "cpu.topology.pinning.vcpus"),
 }
 """
 The lists and mappings that a strategic merge patch replaces instead of extending, by document kind.
@@ -107,6 +180,8 @@ _OF_A_COMPONENT: Final = "image extraArgs env resources"
 
 CONFLICTING_KINDS: Final[dict[str, dict[str, str]]] = {
     "DiscoveryIdentityConfig": {},
+    "EtcdCAConfig": {},
+    "EtcdMemberConfig": _below("cluster.etcd", "image extraArgs advertisedSubnets listenSubnets"),
     "KubeAPIServerCAConfig": {},
     "KubeAPIServerConfig": {
         **_below("cluster.apiServer", _OF_A_COMPONENT, certExtraSANs="certSANs"),
@@ -161,8 +236,8 @@ CONFLICTING_KINDS: Final[dict[str, dict[str, str]]] = {
     "UnattendedInstallConfig": {"installer": "machine.install", "provisioning": "", "reboot": ""},
 }
 """
-The document kinds of Talos 1.14 that supersede fields which Oxide sets in the main (v1alpha1)
-document.
+The document kinds of Talos 1.14 and 1.15 that supersede fields which Oxide sets in the main
+(v1alpha1) document.
 
 If a config has both such a document and the old field, Talos rejects the config or ignores the
 document.
@@ -197,7 +272,7 @@ DISCOVERY_KIND: Final = "DiscoveryServiceConfig"
 CONTROL_PLANE_KINDS: Final = frozenset(
     """
     KubeAPIServerConfig KubeAdmissionControlConfig KubeAuditPolicyConfig KubeAuthorizerConfig
-    KubeControllerManagerConfig KubeSchedulerConfig KubeTalosAPIAccessConfig
+    KubeControllerManagerConfig KubeSchedulerConfig KubeTalosAPIAccessConfig EtcdMemberConfig
     """.split()  # noqa: SIM905
 )
-"""The translated kinds that have an effect on control planes, and none on workers."""
+"""The translated kinds that only apply to control planes."""

@@ -90,7 +90,7 @@ def profile_problems(
     config = documents_of(profile.patches, is_worker=profile.is_worker)
     version = parse_talos(talos_version)
     talos = version.series if version else None
-    yield from startup_problems(config, is_worker=profile.is_worker, talos=talos)
+    yield from startup_problems(config, is_worker=profile.is_worker, talos=version)
     whole = [*documents_of(own), *config]
     yield from patch_warnings(whole, version, is_worker=profile.is_worker, has_csi=profile.has_csi)
     yield from protection_warnings(whole, is_worker=profile.is_worker)

@@ -133,17 +133,19 @@ def encryption_problems(settings: Settings) -> Iterator[Problem]:
 
 
 def image_version_problems(settings: Settings) -> Iterator[Problem]:
-    if settings.talos.image and _needs_newer_talos(settings):
-        reason = f"must have Talos {NEWER_TALOS} or newer, or new servers cannot read their config"
+    if settings.talos.image and (needed := _needed_talos(settings)):
+        reason = f"must have Talos {needed} or newer, or new servers cannot read their config"
         fix = "check the image's Talos version, or remove the setting to let Oxide create an image"
         yield Problem("talos.image", show(settings.talos.image), reason, fix, level=WARNING)
 
 
-def _needs_newer_talos(settings: Settings) -> bool:
-    """Return whether the settings or patches add machine config documents that need Talos 1.14."""
+def _needed_talos(settings: Settings) -> str | None:
+    """Return the Talos version that the documents of the settings and patches need, if not 1.13."""
     has_own = settings.talos.workload_isolation or settings.talos.filesystem_trim
     texts = (*translated_patches(texts) for texts in _patches(settings).values())
-    return has_own or any(map(newer_parts, texts))
+    if parts := [*newer_parts(text) for text in texts]:
+        return max(parts, key=lambda part: part.since.numbers).talos
+    return str(NEWER_TALOS) if has_own else None
 
 
 def pod_problems(settings: Settings) -> Iterator[Problem]:

@@ -15,11 +15,11 @@ from typing import Any, Final
 from oxide_components.common.facts.document_kinds import (
     ADMISSION,
     AUTHORIZERS,
-    NEWER_KEYS,
     NEWER_KINDS,
     NEWER_TALOS,
+    PROVIDER_KINDS,
 )
-from oxide_components.common.facts.versions import Minor
+from oxide_components.common.facts.versions import Version
 from oxide_components.common.formats.paths import list_at, value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Level, Problem
 from oxide_components.messages.redaction import SECRET_TEXT, show
@@ -124,7 +124,7 @@ _DENIED_ARGUMENTS: Final = {
     """,
 }
 """
-The flags that Talos 1.14 reserves, by the config section of each component.
+The flags that Talos 1.14 and 1.15 reserve, by the config section of each component.
 
 Talos accepts a machine config that has one of them in `extraArgs`, but then does not start the
 component.
@@ -160,14 +160,14 @@ def documents_of(patches: Sequence[Patch], *, is_worker: bool = False) -> list[D
 
 
 def startup_problems(
-    config: Sequence[Document], *, is_worker: bool, talos: Minor | None
+    config: Sequence[Document], *, is_worker: bool, talos: Version | None
 ) -> Iterator[Problem]:
     """
     Yield problems for patch documents that would keep a node or one of its components from
     starting, or that would endanger its data.
 
-    `config` has the documents of all patches of the node, in order. `talos` is the Talos minor
-    version, or None if it is unknown.
+    `config` has the documents of all patches of the node, in order. `talos` is None if the
+    version is unknown.
     """
     main = [document for document in config if document.kind is None]
     yield from _main_problems(main, is_worker=is_worker)
@@ -199,16 +199,17 @@ def _authorizer_problems(document: Document) -> Iterator[Problem]:
         yield document.problem("KubeAuthorizerConfig.type", types, reason, fix, level="refused")
 
 
-def _version_problems(document: Document, talos: Minor | None) -> Iterator[Problem]:
-    if not talos or talos >= NEWER_TALOS or (part := newer_part(document.content)) is None:
+def _version_problems(document: Document, talos: Version | None) -> Iterator[Problem]:
+    if not (talos and (part := newer_part(document.content)) and part.is_too_new_for(talos)):
         return
-    reason = f"needs Talos {NEWER_TALOS} or newer, and talosVersion is {talos}"
+    current = talos if talos.series == part.since.series else talos.series
+    reason = f"needs Talos {part.talos} or newer, and talosVersion is {current}"
     if document.patch.setting:
-        if document.kind not in (*NEWER_KINDS, *NEWER_KEYS):
-            reason = f"is not a kind of document that Talos {talos} knows"
-        fix = f"remove it, or use Talos {NEWER_TALOS}"
-        yield document.problem("kind", part, reason, fix, level="refused")
-    elif setting := _SETTING_OF.get(part):
+        if document.kind not in (*NEWER_KINDS, *PROVIDER_KINDS):
+            reason = f"is not a kind of document that Talos {current} knows"
+        fix = f"remove it, or use Talos {part.talos}"
+        yield document.problem("kind", part.name, reason, fix, level="refused")
+    elif setting := _SETTING_OF.get(part.name):
         yield Problem(setting, "true", reason, "disable it", correction=(setting, "false"))
 
 
@@ -344,14 +345,15 @@ def _can_be_created(path: str) -> bool:
 
 
 def _volume_problems(
-    document: Document, talos: Minor | None, *, is_worker: bool
+    document: Document, talos: Version | None, *, is_worker: bool
 ) -> Iterator[Problem]:
     name = document.at("name")
     if "$patch" in document.content:
         return
-    if talos and talos < NEWER_TALOS:
+    if talos and talos.series < NEWER_TALOS:
         reason = (
-            f"is a volume of Talos {NEWER_TALOS} and newer, so Talos {talos} rejects the config"
+            f"is a volume of Talos {NEWER_TALOS} and newer, so Talos {talos.series} rejects the "
+            "config"
         )
         yield document.problem("VolumeConfig", name, reason, "remove it, or upgrade Talos first")
     elif name == "ETCD" and document.at("provisioning") and not is_worker:

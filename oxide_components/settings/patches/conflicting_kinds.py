@@ -1,4 +1,4 @@
-"""Reports the documents and fields of Talos 1.14 that have no effect or no translation."""
+"""Reports the documents and fields of newer Talos that have no effect or no translation."""
 
 import difflib
 from collections.abc import Iterator, Mapping
@@ -23,6 +23,7 @@ _SECRET: Final = "holds some of the cluster's secrets, which Oxide manages"
 
 _REFUSALS: Final = {
     "DiscoveryIdentityConfig": (_SECRET, "remove it"),
+    "EtcdCAConfig": (_SECRET, "remove it"),
     "KubeAPIServerCAConfig": (_SECRET, "remove it"),
     "KubeAggregatorCAConfig": (_SECRET, "remove it"),
     "KubeEtcdEncryptionConfig": (_SECRET, "remove it"),
@@ -41,6 +42,11 @@ _REFUSALS: Final = {
     "KubeAdmissionControlConfig.configuration": (
         "has a deletion, which the config format that Oxide generates does not allow there",
         "delete the whole document, and add it again in the next patch",
+    ),
+    "KubeAuthorizerConfig.kubeconfig": (
+        "has no equivalent in the config format that Oxide generates",
+        "write it to a file below /var with machine.files, mount it with "
+        "cluster.apiServer.extraVolumes, and name it in cluster.apiServer.authorizationConfig",
     ),
     "KubeNodeConfig.labels": (
         f"would delete {CONTROL_PLANE}, which control planes need",
@@ -64,7 +70,7 @@ def translation_problems(piece: Piece) -> Iterator[Problem]:
         fix = f"move it to {path}, in a patch without apiVersion and kind"
         yield Problem(piece.source, position, "does not exist in this kind of document", fix)
     else:
-        nearest = difflib.get_close_matches(key, CONFLICTING_KINDS[kind], n=1, cutoff=0.8)
+        nearest = difflib.get_close_matches(key, CONFLICTING_KINDS.get(kind, ()), n=1, cutoff=0.8)
         reason = "has no equivalent in the config format that Oxide generates"
         fix = f"did you mean {nearest[0]}?" if nearest else "remove it"
         yield Problem(piece.source, position, reason, fix)

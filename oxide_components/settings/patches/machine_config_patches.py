@@ -72,6 +72,10 @@ OWNED_PATHS: Final = {
         "cannot be changed, because Cilium connects to KubePrism",
         "remove it",
     ),
+    "machine.features.trustdCheckExtKeyUsage": (
+        "is too new for Pulumi's Talos provider, which generates the machine configs",
+        "remove it",
+    ),
     "machine.network.hostname": ("is set from the server's name", _NODE_NAMES),
     "machine.type": ("is set from the server's role", "remove it"),
     "machine.install.image": (

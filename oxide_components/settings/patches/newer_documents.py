@@ -13,17 +13,19 @@ version could replace them.
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
 from oxide_components.common.facts.document_kinds import (
     CONFLICTING_KINDS,
     NEWER_KEYS,
+    NEWER_KINDS,
     NEWER_TALOS,
     PROVIDER_KINDS,
     REPLACED_FIELDS,
 )
-from oxide_components.common.facts.versions import parse_talos
+from oxide_components.common.facts.versions import Version, parse_talos
 from oxide_components.common.formats import go_yaml
 
 _MARKER: Final = re.compile(r"^(?=---(?:\s|$))", re.MULTILINE)
@@ -36,39 +38,52 @@ _GENERATED: Final = (("HostnameConfig", ""),)
 """The documents that the provider generates besides the main document."""
 
 
-def newer_part(document: Mapping[str, Any]) -> str | None:
-    """
-    Return the name of the part of a config document that is too new for Talos 1.13, or None if no
-    part is.
+@dataclass(frozen=True)
+class NewerPart:
+    name: str
+    """The document's kind if the kind itself is new, and `kind.key` if only a key is new."""
+    since: Version
+    """The first Talos release that reads it. An unknown kind is assumed to be of `NEWER_TALOS`."""
 
-    The name is the document's kind if the kind itself is new, and `kind.key` if only a key is new.
+    @property
+    def talos(self) -> str:
+        """`since` for a message, such as 1.14 or 1.15.1."""
+        return str(self.since if self.since.patch else self.since.series)
+
+    def is_too_new_for(self, talos: Version) -> bool:
+        return talos.numbers < self.since.numbers
+
+
+def newer_part(document: Mapping[str, Any]) -> NewerPart | None:
+    """
+    Return the newest part of a config document, or None if Talos 1.13 reads all of it.
+
     Kinds in `CONFLICTING_KINDS` are not reported.
     """
     kind = document.get("kind")
     if not isinstance(kind, str) or kind in CONFLICTING_KINDS:
         return None
-    if kind not in PROVIDER_KINDS:
-        return kind
-    for entry in NEWER_KEYS.get(kind, ()):
-        path, _, value = entry.partition("=")
-        if any(not value or actual == value for actual in _values(document, path.split("."))):
-            return f"{kind}.{entry}"
-    return None
+    for since, keys in reversed([*NEWER_KEYS.items()]):
+        for entry in keys.get(kind, ()):
+            path, _, value = entry.partition("=")
+            if any(not value or actual == value for actual in _values(document, path.split("."))):
+                return NewerPart(f"{kind}.{entry}", since)
+    if kind in PROVIDER_KINDS:
+        return None
+    return NewerPart(kind, NEWER_KINDS.get(kind, Version(NEWER_TALOS.major, NEWER_TALOS.minor, 0)))
 
 
-def newer_parts(config: str) -> list[str]:
-    """
-    Return the names of the document kinds and keys in a machine config that are too new for Talos
-    1.13. Each name is listed once.
-    """
+def newer_parts(config: str) -> list[NewerPart]:
+    """Return the newest part of each document that is too new for Talos 1.13, without repeats."""
     parts = (_classified(text)[1] for text in document_texts(config))
     return list(dict.fromkeys(filter(None, parts)))
 
 
 def unreadable_parts(config: str, talos_version: str | None) -> list[str]:
     """Return the kinds and keys in a machine config that this Talos version is too old to read."""
-    version = parse_talos(talos_version or "")
-    return newer_parts(config) if version and version.series < NEWER_TALOS else []
+    if (version := parse_talos(talos_version or "")) is None:
+        return []
+    return [part.name for part in newer_parts(config) if part.is_too_new_for(version)]
 
 
 def split_patches(patches: Sequence[str]) -> tuple[list[str], list[str]]:
@@ -199,7 +214,7 @@ def is_empty(text: str) -> bool:
     return not re.sub(r"(?m)^---|#.*", "", text).strip()
 
 
-def _classified(text: str) -> tuple[_Identity | None, str | None]:
+def _classified(text: str) -> tuple[_Identity | None, NewerPart | None]:
     """
     Parse one config document, and return a pair.
 
@@ -215,7 +230,7 @@ def _classified(text: str) -> tuple[_Identity | None, str | None]:
 
 
 @lru_cache(maxsize=512)
-def _parsed(text: str) -> tuple[_Identity | None, str | None]:
+def _parsed(text: str) -> tuple[_Identity | None, NewerPart | None]:
     # Ignore invalid YAML here: it is passed on to the Talos provider, which reports the error.
     with suppress(go_yaml.YAMLError):
         if isinstance(document := go_yaml.load(text), Mapping) and "kind" in document:

@@ -1,16 +1,20 @@
 """Warns about patches that Talos accepts, but that endanger data or remove a protection."""
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
+lazy import tomllib
 
 from oxide_components.common.facts.document_kinds import (
     ADDED_VOLUME_KINDS,
     ADMISSION,
+    CONTAINERD_4_TALOS,
     ISOLATION_TALOS,
 )
-from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Version
+from oxide_components.common.facts.versions import TALOS_RELEASES, Version
+from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import ONLY_NEW, WARNING, Problem
 from oxide_components.settings.policy import never_failing
 
@@ -22,6 +26,8 @@ from .combined_patches import (
     last_value,
     pod_security_plugins,
 )
+
+type _Objects = Mapping[tuple[str, str], Sequence[Document]]
 
 _DISK: Final = "provisioning.diskSelector.match"
 _MEMBERS: Final = "provisioning.volumeSelector.match"
@@ -36,6 +42,15 @@ _ANY_OTHER_DISK: Final = re.compile(rf"{_NEGATION.pattern}|/dev/sd[b-z]")
 _SYSTEM_DISK: Final = re.compile(r"""system_disk|==\s*['"]/dev/sda['"]""")
 _NAMED_DISK: Final = re.compile(rf"{HETZNER_VOLUME}[0-9]|partition_label|disk\.(serial|wwid)\s*==")
 
+_MOVED_IN_CONTAINERD_4: Final = {
+    "metrics.address": "io.containerd.server.v1.metrics",
+    "metrics.grpc_histogram": "io.containerd.metrics.v1.grpc-prometheus",
+    "grpc": "io.containerd.server.v1.grpc",
+    "ttrpc": "io.containerd.server.v1.ttrpc",
+    **dict.fromkeys(("debug.address", "debug.uid", "debug.gid"), "io.containerd.server.v1.debug"),
+}
+"""The plugin that has taken over each key. Source: the release notes of Talos 1.15."""
+
 MATCHES_PVC: Final = "may also match the volume of a PVC, which Hetzner attaches as one more disk"
 
 
@@ -48,6 +63,10 @@ def patch_warnings(
     for documents in objects.values():
         yield from _volume_warnings(documents, ephemeral, has_csi=has_csi)
     yield from _isolation_warning(objects.get(("SecurityProfileConfig", ""), []), talos)
+    yield from _link_filter_warnings(objects)
+    yield from _pull_policy_warning(objects.get(("ImagePullConfig", ""), []))
+    if talos and talos.series >= CONTAINERD_4_TALOS:
+        yield from _containerd_warnings(config, objects)
     if not is_worker:
         main = [document for document in config if document.kind is None]
         yield from _pod_security_warnings(main)
@@ -105,7 +124,7 @@ def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> It
             "restarts containerd for minutes at each boot with workload isolation, and the node "
             "is NotReady meanwhile"
         )
-        correction = "talosVersion", DEFAULT_TALOS_VERSION
+        correction = "talosVersion", f"v{TALOS_RELEASES[fixed.series]}"
         yield Problem(
             "talosVersion",
             f"v{talos}",
@@ -114,6 +133,53 @@ def _isolation_warning(profile: Sequence[Document], talos: Version | None) -> It
             correction=correction,
             level=WARNING,
         )
+
+
+@never_failing()
+def _link_filter_warnings(objects: _Objects) -> Iterator[Problem]:
+    reason = (
+        "filters packets by destination, which Talos advises against if Cilium replaces kube-proxy"
+    )
+    for (kind, name), documents in objects.items():
+        if kind == "NetworkLinkIngressConfig":
+            fix = "use firewall.rules or a NetworkRuleConfig"
+            yield documents[-1].problem(kind, name, reason, fix, level=WARNING)
+
+
+@never_failing()
+def _pull_policy_warning(policy: Sequence[Document]) -> Iterator[Problem]:
+    document, value = last_value(policy, "enforceDestinationPolicy")
+    if document and value is False:
+        reason = "lets a registry redirect Talos' image pulls to private addresses and plain HTTP"
+        path = "ImagePullConfig.enforceDestinationPolicy"
+        yield document.problem(path, value, reason, "remove it", level=WARNING)
+
+
+@never_failing()
+def _containerd_warnings(config: Sequence[Document], objects: _Objects) -> Iterator[Problem]:
+    reason = f"is ignored by containerd since Talos {CONTAINERD_4_TALOS}"
+    for document, path, text in _containerd_parts(config, objects):
+        with suppress(tomllib.TOMLDecodeError):
+            tables = tomllib.loads(str(text))
+            for key, plugin in _MOVED_IN_CONTAINERD_4.items():
+                if value_at(tables, key) is not None:
+                    fix = f"move it to the table of the plugin {plugin}"
+                    yield document.problem(path, key, reason, fix, level=WARNING)
+
+
+def _containerd_parts(
+    config: Sequence[Document], objects: _Objects
+) -> Iterator[tuple[Document, str, Any]]:
+    """Yield each part of containerd's config, with its document and path."""
+    for (kind, _), documents in objects.items():
+        if kind == "CRICustomizationConfig":
+            document, text = last_value(documents, "content")
+            if document:
+                yield document, f"{kind}.content", text
+    for document in config:
+        for file in document.entries("machine.files"):
+            if str(value_at(file, "path")).startswith("/etc/cri/conf.d/"):
+                yield document, "machine.files", value_at(file, "content")
 
 
 @never_failing()

@@ -1,5 +1,5 @@
 """
-Translates the documents of Talos 1.14 that conflict with Oxide's configs into main documents.
+Translates the documents of newer Talos that conflict with Oxide's configs into main documents.
 
 The main document has `machine` and `cluster`. A translation has the effect that its document has on
 a config that Talos 1.14 generates, so it can depend on the node's role and on the other patches.
@@ -149,13 +149,14 @@ class _Translator:
         kind = fields.pop("kind")
         del fields["apiVersion"]
         if kind == "ResolverConfig":
-            yield from _resolver(fields) if self._has_host_dns else [Piece(text)]
+            yield from _resolver(text, fields) if self._has_host_dns else [Piece(text)]
         elif kind == DISCOVERY_KIND and self._has_old_discovery:
             # Talos itself rejects a mix of both forms.
             yield Piece(text)
         elif kind in (DISCOVERY_KIND, "KubeAuthorizerConfig"):
             # These documents form one list, which takes the place of the last of them.
             entries = self._entries.setdefault(kind, [])
+            yield from _untranslatable(text, kind, fields, "kubeconfig")
             entries.append(fields)
             if len(entries) == self._kinds.count(kind):
                 yield from _discovery(entries) if kind == DISCOVERY_KIND else _authorizers(entries)
@@ -254,8 +255,15 @@ class _Translator:
             yield _piece(source, path, taints)
 
 
-def _resolver(fields: dict[str, Any]) -> Iterator[Piece]:
+def _untranslatable(text: str, source: str, fields: Any, key: str) -> Iterator[Piece]:
+    """Take out a key that the main document lacks."""
+    if isinstance(fields, dict) and fields.pop(key, None):
+        yield Piece(text, f"{source}.{key}")
+
+
+def _resolver(text: str, fields: dict[str, Any]) -> Iterator[Piece]:
     if (host_dns := fields.pop("hostDNS")) is not None:
+        yield from _untranslatable(text, "ResolverConfig.hostDNS", host_dns, "logLevel")
         yield _piece("ResolverConfig.hostDNS", _HOST_DNS, host_dns)
     if fields:
         yield Piece(_kind_text("ResolverConfig", fields))

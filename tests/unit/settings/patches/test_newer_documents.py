@@ -70,11 +70,11 @@ def test_later_patches_of_a_document_follow_one_with_a_newer_key() -> None:
             document("UserVolumeConfig", name="a", filesystem={"type": "btrfs"}),
             ["UserVolumeConfig.filesystem.type=btrfs"],
         ),
-        (document("KindOfTalos115"), ["KindOfTalos115"]),
+        (document("KindOfTalos116"), ["KindOfTalos116"]),
     ],
 )
 def test_newer_keys_and_values_are_recognized(fields: dict[str, Any], parts: list[str]) -> None:
-    assert newer_parts(go_yaml.dump(fields)) == parts
+    assert [part.name for part in newer_parts(go_yaml.dump(fields))] == parts
 
 
 @pytest.mark.parametrize("is_text", [True, False])
