@@ -165,6 +165,7 @@ class Cloud:
             user_data=inputs["userData"],
             config=inputs["userData"],
             booted_config=inputs["userData"],
+            etcd_config=inputs["userData"],
             created_at=world.now,
             up_at=world.now + world.random.randint(20, 90),
         )

@@ -7,10 +7,11 @@ NodeActions = Sequence[tuple[str, str]]
 
 ERASES = ("reset", "rebuilt", "server deleted")
 
-_RESTART = r"rebooted|restart|will be removed|rebuilt"
+_RESTART = r"rebooted|(?<!etcd )restart|will be removed|rebuilt"
 _ANNOUNCED_AS = {
     "drained": rf"drained|{_RESTART}",
     **dict.fromkeys(("reboot", "upgrade", "shut down", "powered off"), _RESTART),
+    "etcd restarted": rf"etcd restart|{_RESTART}",
     "reset at Hetzner": r"reset",
     "reset": r"will be removed",
     "rebuilt": r"will be rebuilt",

@@ -11,7 +11,7 @@ from tests.support.etcd_files import etcd_snapshot
 from tests.support.fakes.nodes.cluster import _table, service_text
 from tests.support.recording import KUBECONFIG
 
-from .machine_config_text import kubelet_version, needs_1_14, needs_reboot, with_kubernetes
+from .machine_config_text import is_unreadable, kubelet_version, needs_reboot, with_kubernetes
 from .objects import FIRST_TALOS, Server
 from .world import CONFIG_VERSION_KEY, STATIC_PODS, World
 
@@ -109,7 +109,7 @@ class FakeTalosctl:
     def _upgrade(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         assert "--no-reboot" in flags
         server.installed, server.installed_schematic = self._pull(server, flags["--image"])
-        if server.installed.startswith("v1.13.") and needs_1_14(server.config or ""):
+        if is_unreadable(server.config or "", server.installed):
             self._world.violations.append(f"{server.name} cannot read its config after a reboot")
         return ""
 
@@ -178,6 +178,8 @@ class FakeTalosctl:
             return json.dumps({"metadata": {"id": "v1alpha1"}, "spec": server.config})
         if words[0] == "machinestatus":
             return json.dumps({"spec": {"stage": "running" if server.has_booted else "booting"}})
+        if words[0] == "etcdservicespecs":
+            return json.dumps({"metadata": {"version": server.etcd_starts}})
         if words[0] == "extensions":
             # Without a schematic, the image is not from the Image Factory, and has one extension.
             name = "schematic" if server.schematic else "zfs"
@@ -196,7 +198,7 @@ class FakeTalosctl:
     def _apply_config(self, server: Server, _words: Sequence[str], flags: dict[str, str]) -> str:
         config = self._files[flags["--file"]]
         mode = flags["--mode"]
-        if server.talos.startswith("v1.13.") and needs_1_14(config):
+        if is_unreadable(config, server.talos):
             reason = "rpc error: code = InvalidArgument desc = not registered"
             raise _talos_error(["apply-config"], server.private, reason)
         if mode == "staged":

@@ -80,9 +80,9 @@ class Flaw:
             return server.type == TYPES[BAD]
         if self.setting in ("talos", "extensions"):
             return self.is_in(server.talos, server.schematic)
-        # Talos accepts new etcd arguments at once, but restarts etcd only at boot.
-        at_boot = self.after_reboot or self.setting == "etcd_argument"
-        config = server.booted_config if at_boot else server.config
+        config = server.booted_config if self.after_reboot else server.config
+        if self.setting == "etcd_argument":
+            config = server.etcd_config
         return _BAD_TEXTS[self.setting] in (config or "")
 
     def is_in(self, version: str, schematic_id: str) -> bool:

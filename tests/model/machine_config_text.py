@@ -14,6 +14,7 @@ _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 _Dumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 _NEW_IN_1_14 = ("SecurityProfileConfig", "FilesystemTrimConfig", "SysctlConfig", "allowDiscards")
+_NEW_IN_1_15 = ("DiskSMARTConfig", "CPUPartitionConfig")
 
 
 def generate_config(machine_type: str, kubernetes: str, patches: Sequence[str]) -> str:
@@ -48,8 +49,14 @@ def main_document(config: str) -> dict[str, Any]:
 
 
 def needs_1_14(config: str) -> bool:
-    """Whether a config has one of the kinds and keys of Talos 1.14 that the tests use."""
-    return any(word in config for word in _NEW_IN_1_14)
+    """Whether a config has a kind or key that the tests use, and that Talos 1.13 lacks."""
+    return any(word in config for word in (*_NEW_IN_1_14, *_NEW_IN_1_15))
+
+
+def is_unreadable(config: str, talos: str) -> bool:
+    if talos.startswith("v1.13."):
+        return needs_1_14(config)
+    return talos.startswith("v1.14.") and any(word in config for word in _NEW_IN_1_15)
 
 
 def is_encrypted(config: str) -> bool:
@@ -73,6 +80,10 @@ def needs_reboot(old: str, new: str) -> bool:
     Whether Talos rejects the change without a reboot. `machine.udev` stands for all such changes.
     """
     return _udev(old) != _udev(new)
+
+
+def etcd_arguments(config: str | None) -> object:
+    return (main_document(config)["cluster"].get("etcd") or {}).get("extraArgs") if config else None
 
 
 def _udev(config: str) -> object:

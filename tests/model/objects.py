@@ -49,6 +49,12 @@ class Server:
     staged: str | None = None
     booted_config: str | None = None
     """The config at its last boot."""
+    etcd_config: str | None = None
+    """The config with which its etcd was last started."""
+    etcd_starts: int = 0
+    etcd_stops_at: float | None = None
+    """The end of a shutdown of etcd, during which the old process still answers."""
+    etcd_up_at: float = 0.0
     api_ready_at: float | None = None
 
     @property

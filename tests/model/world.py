@@ -10,13 +10,15 @@ from collections.abc import Callable, Mapping
 from typing import Any, Literal
 
 from .flaws import Flaw, Part
-from .machine_config_text import is_encrypted, kubelet_version, main_document
+from .machine_config_text import etcd_arguments, is_encrypted, kubelet_version, main_document
 from .objects import FIRST_SCHEMATIC, FIRST_TALOS, Member, Node, Server
 from .stock import Stock
 
 KUBELET_SECONDS = 3.0
 API_SECONDS = 15.0
 LEARNER_SECONDS = 4.0
+ETCD_STOP_SECONDS = 15.0
+ETCD_START_SECONDS = 10.0
 NODE_GRACE = 40.0
 IDLE_AFTER = 200.0
 IDLE_PAUSE = 25.0
@@ -136,6 +138,7 @@ class World:
             if not self.is_up(server):
                 continue
             if server.is_control_plane:
+                self._restart_etcd(server)
                 self._join_etcd(server)
                 self._start_api(server)
             if self.is_broken(server, "kubelet"):
@@ -244,11 +247,16 @@ class World:
             server.config_version += 1
         if is_encrypted(server.config) != is_encrypted(server.user_data):
             self.violations.append(f"the config of {server.name} does not open its disk")
-        server.booted_config = server.config
+        server.booted_config = server.etcd_config = server.config
+        server.etcd_stops_at = None
         self.settle()
 
     def apply(self, server: Server, config: str) -> None:
-        """Apply a config immediately. On a control plane, this restarts the API server."""
+        """
+        Apply a config immediately. On a control plane, this restarts the API server.
+
+        Since Talos 1.15, it also restarts an etcd whose arguments have changed.
+        """
         self.touch(server.name, "config applied")
         served = self.api_serves()
         had_quorum = self.has_quorum()
@@ -256,6 +264,10 @@ class World:
         server.config = config
         server.staged = None
         server.config_version += 1
+        is_managed = not server.talos.startswith(("v1.13.", "v1.14."))
+        if is_managed and etcd_arguments(before) != etcd_arguments(config):
+            self.touch(server.name, "etcd restarted")
+            server.etcd_stops_at = self.now + ETCD_STOP_SECONDS
         if server.is_control_plane and server.api_ready_at is not None:
             if main_document(before or "")["cluster"] != main_document(config)["cluster"]:
                 server.api_ready_at = self.now + API_SECONDS
@@ -309,7 +321,7 @@ class World:
         server = self.servers.get(member.server)
         if server is None or self.is_broken(server, "etcd"):
             return False
-        return self.is_up(server) and server.etcd_data
+        return self.is_up(server) and server.etcd_data and self.now >= server.etcd_up_at
 
     def has_quorum(self) -> bool:
         """Whether etcd has a quorum."""
@@ -360,6 +372,17 @@ class World:
         )
         server.etcd_data = True
 
+    def _restart_etcd(self, server: Server) -> None:
+        if server.etcd_stops_at is None or self.now < server.etcd_stops_at:
+            return
+        had_quorum = self.has_quorum()
+        server.etcd_stops_at = None
+        server.etcd_config = server.config
+        server.etcd_starts += 1
+        server.etcd_up_at = self.now + ETCD_START_SECONDS
+        if len(self.voters()) > 1 and had_quorum and not self.has_quorum():
+            self.violations.append(f"the restart of etcd on {server.name} took its quorum")
+
     def _join_etcd(self, server: Server) -> None:
         if server.etcd_data or server.etcd_left or not self.bootstrapped or not self.has_quorum():
             return
@@ -390,6 +413,7 @@ class World:
             and self.now >= server.api_ready_at
             and not self.is_broken(server, "api", "etcd")
             and self.member_on(server) is not None
+            and self.now >= server.etcd_up_at
             and self.has_quorum()
         )
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from oxide_components.cluster.machine_config.config_diff import reboot_keys
 from oxide_components.cluster.machine_config.volume_changes import waits_for_boot
+from oxide_components.common.facts.versions import LIVE_ETCD_TALOS, parse_talos
 
 _OF_THE_INSTALLER = "machine.install"
 
@@ -17,6 +18,7 @@ _OF_THE_KUBELET = (
     "cluster.network",
     "cluster.externalCloudProvider",
     "cluster.allowSchedulingOnControlPlanes",
+    "WorkloadResourceConfig",
 )
 _OF_THE_API_SERVER = (
     "cluster.apiServer",
@@ -24,7 +26,10 @@ _OF_THE_API_SERVER = (
     "cluster.acceptedCAs",
     "cluster.aggregatorCA",
     "cluster.serviceAccount",
+    "KubeAuthenticationWebhookConfig",
 )
+_OF_THE_ETCD_PROCESS = ("cluster.etcd.extraArgs", "cluster.etcd.image")
+_READ_AT_BOOT = ("SecurityProfileConfig", "CPUPartitionConfig")
 _OF_MANIFESTS = (
     "cluster.inlineManifests",
     "cluster.extraManifests",
@@ -62,15 +67,28 @@ def changes_manifests(keys: Sequence[str]) -> bool:
     return any(key.startswith(_OF_MANIFESTS) for key in keys)
 
 
-def keys_for_reboot(keys: Sequence[str], *, is_control_plane: bool) -> list[str]:
+def keys_for_etcd_restart(keys: Sequence[str], talos_version: str | None) -> list[str]:
+    """Return the keys for which a control plane with this Talos restarts etcd at once."""
+    version = parse_talos(talos_version or "")
+    if version is None or version.series < LIVE_ETCD_TALOS:
+        return []
+    return [key for key in keys if key.startswith(_OF_THE_ETCD_PROCESS)]
+
+
+def keys_for_reboot(
+    keys: Sequence[str], talos_version: str | None, *, is_control_plane: bool
+) -> list[str]:
     """
     Return the keys that take effect only after a reboot.
 
-    Talos reads the settings for etcd, volumes and workload isolation only at boot, but accepts
-    changes to them without asking for a reboot. Since version 1.14, it asks for none at all.
+    Talos reads the settings for volumes and workload isolation only at boot, and before 1.15 those
+    for etcd, but accepts changes to them without asking for a reboot. Since version 1.14, it asks
+    for none at all. Changes of etcd's addresses always wait for a boot, which is safe in any Talos.
     """
     needing_reboot = [*reboot_keys(keys), *filter(waits_for_boot, keys)]
-    needing_reboot += [key for key in keys if key.startswith("SecurityProfileConfig")]
+    needing_reboot += [key for key in keys if key.startswith(_READ_AT_BOOT)]
     if is_control_plane:
-        needing_reboot += [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
+        live = keys_for_etcd_restart(keys, talos_version)
+        of_etcd = [key for key in keys if f"{key}.".startswith("cluster.etcd.")]
+        needing_reboot += [key for key in of_etcd if key not in live]
     return needing_reboot

@@ -13,7 +13,15 @@ from oxide_components.common.facts.nodes import WantedNode, recreation_command
 from . import gate
 from .config_keys import is_unnoticed
 from .journal import Do
-from .steps import TAKE_OUT, config_changes, needs_system, needs_type, restarts, steps
+from .steps import (
+    TAKE_OUT,
+    config_changes,
+    needs_system,
+    needs_type,
+    restarts,
+    restarts_etcd,
+    steps,
+)
 from .view import REPAIRS, REPLACEMENTS, RESTARTS, RETURNS, ClusterView, Goal, NodeView, Power
 
 type Need = Do | str | None
@@ -154,7 +162,8 @@ def _repair_of_down(cluster: ClusterView, node: NodeView, wanted: WantedNode) ->
         return None
     todo = steps(node, wanted)
     # Only the node's own turn knows whether the preview has announced a restart for its settings.
-    is_unannounced = node.was_healthy and node.power == Power.ON and restarts(todo)
+    stops = restarts(todo) or restarts_etcd(node, wanted)
+    is_unannounced = node.was_healthy and node.power == Power.ON and stops
     if (todo or node.was_restarted or node.was_configured_in_this_boot) and not is_unannounced:
         return _change(cluster, node, wanted)
     others_wait = any(peer.is_voting and peer.looks_down for peer in cluster.control_planes)
@@ -262,7 +271,7 @@ def _change_of_running(
             todo = [*todo, *TAKE_OUT, Do.REBOOT]
     if restarts(todo) and (reason := _no_restart_reason(node, wanted)):
         return reason
-    return _first_untried(node, todo)
+    return _no_etcd_restart_reason(node, wanted) or _first_untried(node, todo)
 
 
 def _change_of_silent(cluster: ClusterView, node: NodeView, todo: Sequence[Do]) -> Need:
@@ -310,6 +319,9 @@ def _alarm_reason(node: NodeView, wanted: WantedNode) -> str | None:
         return None
     if any(key.startswith("cluster.etcd") for key in config_changes(node, wanted)):
         return None
+    if Do.APPLY in node.tried and node.recorded and restarts_etcd(node.recorded, wanted):
+        # Its etcd has the new settings, and the user can clear the alarm during the wait.
+        return None
     return f"{node.name} cannot be updated: {node.member.unhealthy_reason}"
 
 
@@ -342,6 +354,19 @@ def _no_restart_reason(node: NodeView, wanted: WantedNode) -> str | None:
             "show. The next preview shows it"
         )
     return None
+
+
+def _no_etcd_restart_reason(node: NodeView, wanted: WantedNode) -> str | None:
+    recorded = node.recorded
+    if recorded is None or not recorded.config or recorded.journal:
+        return None
+    is_announced = restarts(steps(recorded, wanted)) or restarts_etcd(recorded, wanted)
+    if is_announced or not restarts_etcd(node, wanted):
+        return None
+    return (
+        f"{node.name} needs a restart of etcd to apply {summary(config_changes(node, wanted))}, "
+        "which the preview did not show. The next preview shows it"
+    )
 
 
 def _first_untried(node: NodeView, todo: Sequence[Do]) -> Do | None:

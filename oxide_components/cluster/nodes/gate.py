@@ -10,7 +10,7 @@ from oxide_components.errors import listed
 from .config_keys import can_cut_off_etcd
 from .connection import RESTORE
 from .journal import Do, digest
-from .steps import config_changes
+from .steps import config_changes, restarts_etcd
 from .view import REPLACEMENTS, ClusterView, Goal, NodeView, Power
 
 ERASES: Final = (Do.REMOVE, Do.REBUILD, Do.DELETE)
@@ -34,7 +34,12 @@ def is_gated(node: NodeView, do: Do) -> bool:
         return True
     if node.goal == Goal.REMOVE or node.power == Power.OFF:
         return False
-    return do in _GATED or (do == Do.APPLY and not node.was_restarted)
+    return do in _GATED or (do == Do.APPLY and (not node.was_restarted or _stops(node, do)))
+
+
+def _stops(node: NodeView, do: Do) -> bool:
+    """Return whether a gated action stops the node or its etcd member, or leads up to that."""
+    return do != Do.APPLY or restarts_etcd(node, node.wanted)
 
 
 def erases(node: NodeView, do: Do) -> bool:
@@ -51,7 +56,7 @@ def refusal(cluster: ClusterView, node: NodeView, do: Do) -> Refusal | None:
         # Only the replacement of a working node also has to pass the checks of a restart.
         if objection or node.is_down or node.goal not in REPLACEMENTS:
             return objection
-    stops = do != Do.APPLY
+    stops = _stops(node, do)
     if node.is_down:
         return _vote_refusal(cluster, node) if stops or _risks_vote(node) else None
     if node.separation_reason:

@@ -11,7 +11,7 @@ from oxide_components.common.facts.nodes import WantedNode
 from oxide_components.settings.patches.newer_documents import unreadable_parts
 
 from . import taints
-from .config_keys import keys_for_reboot
+from .config_keys import keys_for_etcd_restart, keys_for_reboot
 from .extensions import desired_schematic
 from .journal import Do
 from .view import RESTARTS, Goal, NodeView, Power
@@ -27,7 +27,7 @@ def steps(node: NodeView, wanted: WantedNode) -> list[Do]:
     if node.config is None:
         return [*TAKE_OUT, *change_type] if change_type else []
     keys = config_changes(node, wanted)
-    reboot_keys = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
+    reboot_keys = keys_for_reboot(keys, node.talos_version, is_control_plane=node.is_control_plane)
     needs_reboot = bool(reboot_keys or (keys and node.asks_for_reboot))
     # Send even an unchanged config, to overwrite one that an unfinished change has staged.
     apply = [Do.APPLY] if keys or node.was_configured_in_this_boot else []
@@ -47,6 +47,13 @@ def steps(node: NodeView, wanted: WantedNode) -> list[Do]:
 
 def restarts(actions: Iterable[str]) -> bool:
     return any(do in RESTARTS for do in actions)
+
+
+def restarts_etcd(node: NodeView, wanted: WantedNode | None) -> bool:
+    """Return whether `Do.APPLY` would stop the node's etcd member."""
+    if not (node.is_control_plane and wanted):
+        return False
+    return bool(keys_for_etcd_restart(config_changes(node, wanted), node.talos_version))
 
 
 def needs_type(node: NodeView, wanted: WantedNode) -> bool:

@@ -62,6 +62,7 @@ _TONES: Final = {
     Effect.REBOOTED: Tone.WARNING,
     Effect.DRAINED: Tone.WARNING,
     Effect.UNCERTAIN: Tone.WARNING,
+    Effect.ETCD_RESTARTED: Tone.WARNING,
     Effect.SERVING: Tone.HEALTHY,
     Effect.WAITING: Tone.WARNING,
 }
@@ -271,7 +272,8 @@ def _summary(plan: Plan) -> Line:
     counts = []
     for effect in Effect:
         if nodes := {step.node for step in plan.nodes if step.effect == effect}:
-            outcome = f"changed with {effect}" if effect == Effect.SERVING else effect
+            is_noun = effect in (Effect.ETCD_RESTARTED, Effect.SERVING)
+            outcome = f"changed with {effect}" if is_noun else effect
             counts.append(Styled(f"{len(nodes)} {outcome}", _TONES[effect], bold=True))
     if plan.unknown:
         counts.append(Styled("drift unknown", Tone.WARNING, bold=True))

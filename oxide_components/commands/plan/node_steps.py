@@ -22,6 +22,7 @@ _MINUTES: Final = {
     Effect.REBOOTED: 3.0,
     Effect.DRAINED: 1.0,
     Effect.UNCERTAIN: 0.2,
+    Effect.ETCD_RESTARTED: 0.5,
     Effect.SERVING: 0.2,
     Effect.WAITING: 0.0,
 }

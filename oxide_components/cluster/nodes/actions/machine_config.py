@@ -12,14 +12,18 @@ from oxide_components.cluster.machine_config.config_diff import summary
 from oxide_components.cluster.machine_config.volume_changes import for_running_node
 from oxide_components.cluster.nodes import config_change, config_keys, taints
 from oxide_components.cluster.nodes.journal import Do
-from oxide_components.cluster.nodes.steps import config_changes, new_evicting_taints
+from oxide_components.cluster.nodes.steps import config_changes, new_evicting_taints, restarts_etcd
 from oxide_components.cluster.nodes.traffic.handover import TrafficHandover
 from oxide_components.cluster.scheduling.forecast import Forecast
+from oxide_components.common.process.progress import comes_true
 
 from .managed_node import ManagedNode
 
 SETTLE = 2.0
 """Seconds for Talos to pass a new config on to its services."""
+
+ETCD_STOP_TIMEOUT = 60.0
+"""Seconds for Talos to stop etcd. It kills a process that takes longer to end."""
 
 
 def checked(node: ManagedNode) -> str:
@@ -44,16 +48,30 @@ def apply(node: ManagedNode) -> None:
     node.record(Do.APPLY, is_configured=True, old_failures=_old_failures(node))
     node.applied_keys += keys
     set_taints(node)
-    if config_keys.restarts_api_server(keys):
+    stops_etcd = restarts_etcd(node.view, node.wanted)
+    # An API server uses only the etcd member on its own node.
+    if stops_etcd or config_keys.restarts_api_server(keys):
         node.leave_load_balancer()
+    old_etcd = _etcd_spec(node) if stops_etcd else None
     if not _send(node, config):
         return
     time.sleep(SETTLE)
+    if old_etcd:
+        # The old process must not pass the health checks. Talos restarts none for equal arguments.
+        node.report("restarting etcd")
+        comes_true(lambda: _etcd_spec(node) not in (old_etcd, None), ETCD_STOP_TIMEOUT)
     if config_keys.can_cut_off_kubelet(keys) or not keys:
         before = node.view.node if config_keys.restarts_kubelet(keys) else None
         node.sign_of_life = node.health.sign_of_life(
             node.name, before.reported_at if before else None
         )
+
+
+def _etcd_spec(node: ManagedNode) -> str | None:
+    """Return what etcd runs with, or None. Talos changes it once the old process has ended."""
+    with suppress(TalosError):
+        return node.machine.ask("get", "etcdservicespecs", "-o", "json")
+    return None
 
 
 def _old_failures(node: ManagedNode) -> str:

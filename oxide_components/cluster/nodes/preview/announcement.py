@@ -20,6 +20,7 @@ class Effect(StrEnum):
     REBOOTED = "drained and rebooted"
     DRAINED = "drained"
     UNCERTAIN = "possibly rebooted"
+    ETCD_RESTARTED = "etcd restart"
     SERVING = "no reboot"
     WAITING = "waiting"
 

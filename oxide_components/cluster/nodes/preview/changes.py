@@ -30,6 +30,7 @@ from oxide_components.cluster.nodes.steps import (
     needs_system,
     new_evicting_taints,
     restarts,
+    restarts_etcd,
     steps,
 )
 from oxide_components.cluster.nodes.view import NodeView
@@ -52,6 +53,8 @@ def _effect(todo: Sequence[Do], recorded: NodeView, wanted: WantedNode) -> Effec
         return Effect.REBOOTED
     if Do.EVICT in todo:
         return Effect.DRAINED
+    if restarts_etcd(recorded, wanted):
+        return Effect.ETCD_RESTARTED
     return Effect.UNCERTAIN if wanted.config and not recorded.config else Effect.SERVING
 
 
@@ -79,6 +82,8 @@ def planned_changes(
         if (keys := config_changes(recorded, wanted)) or is_deferred:
             description = _config_text(node, recorded, wanted, keys)
             yield PlannedChange(Effect.SERVING if description is None else effect, description)
+        if effect == Effect.DRAINED and restarts_etcd(recorded, wanted):
+            yield PlannedChange(Effect.ETCD_RESTARTED, "etcd restarts")
 
 
 def upgrade_text(recorded: NodeView, wanted: WantedNode) -> str | None:
@@ -130,7 +135,9 @@ def _config_text(
             "objects that already exist. Update those with `kubectl apply`"
         )
         Reported.of(node).warn_once(node.urn, text)
-    for_reboot = keys_for_reboot(keys, is_control_plane=node.is_control_plane)
+    for_reboot = keys_for_reboot(
+        keys, recorded.talos_version, is_control_plane=node.is_control_plane
+    )
     noticed = [key for key in keys if not is_unnoticed([key])]
     description = summary(list(dict.fromkeys([*for_reboot, *noticed]))) if noticed else ""
     if new_taints := new_evicting_taints(recorded, wanted):
