@@ -59,7 +59,7 @@ config:
     description: 'Labels for the cluster''s resources at Hetzner, such as {cost-center: shop} (docs/operations.md).'
   talosVersion:
     default: ''
-    description: 'Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this release of Oxide recommends, and existing clusters keep their version. A change drains the nodes.'
+    description: 'Talos version, a release of 1.13 to 1.15. Default: new clusters get the version that this release of Oxide recommends, and existing clusters keep their version. A change drains the nodes.'
   kubernetesVersion:
     default: ''
     description: 'Kubernetes version. Default: new clusters get the version that this release of Oxide recommends, and existing clusters keep their version.'

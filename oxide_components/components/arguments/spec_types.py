@@ -254,7 +254,7 @@ class ImageSpec(TypedDict, total=False):
 
     talos_version: str | None
     """
-    Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this
+    Talos version, a release of 1.13 to 1.15. Default: new clusters get the version that this
     release of Oxide recommends, and existing clusters keep their version. A change drains the
     nodes.
     """

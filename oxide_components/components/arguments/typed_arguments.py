@@ -151,6 +151,9 @@ class CsiDict(ChartDict, total=False):
 class MetricsServerDict(ChartDict, total=False):
     """The Helm chart of metrics-server."""
 
+    version: str | None
+    """Version of the Helm chart. Default: 3.14.0, or 3.13.1 before Kubernetes 1.34."""
+
 
 class AddonsDict(TypedDict, total=False):
     """The optional add-ons of a cluster. An add-on that is not set is disabled."""
@@ -630,7 +633,7 @@ class ClusterDict(TypedDict, total=False):
     """Labels for the cluster's resources at Hetzner, such as `{cost-center: shop}`."""
     talos_version: str | None
     """
-    Talos version, a release of 1.13 or 1.14. Default: new clusters get the version that this
+    Talos version, a release of 1.13 to 1.15. Default: new clusters get the version that this
     release of Oxide recommends, and existing clusters keep their version. A change drains the
     nodes.
     """
