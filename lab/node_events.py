@@ -7,11 +7,12 @@ The ordered event log of a lab's nodes.
 - reboot-begin, shutdown-begin, reset-begin, upgrade-begin: the operation was requested. The
   matching -end event follows when the node is up or off, and says which system an upgrade booted.
 - power-on, power-off: the power state changed.
-- boot-end: the API, kubelet and etcd are up.
+- boot-end: the API, kubelet and etcd are up. Talos 1.15 does not wait for an etcd without data.
 - cordon, uncordon, pod, node: the Node became unschedulable or schedulable; a pod was evicted or
   deleted; the Ready condition changed or the Node was deleted. The node's kubelet records these
   events, so they are missing while it is down.
 - kubelet, static-pod: a config change restarted the kubelet or a control plane component.
+- etcd-restart: a config change restarted etcd, as on Talos 1.15.
 - bootstrap, etcd-join, etcd-leave, etcd-remove: etcd membership changed.
 - waits: a service of the node is stuck. The server's message shows the same reason.
 - fault: an injected fault was triggered.

@@ -11,6 +11,7 @@ from lab.errors import LabError
 from lab.instance import Lab, write_private
 from lab.kernel import has_wireguard
 from lab.program import project_name
+from lab.tools import real_nodes
 
 _DEFAULTS = {
     "clusterName": "lab",
@@ -50,6 +51,8 @@ def select(lab: Lab) -> None:
         missing[_CHART] = _CHARTS[lab.has_real_nodes]
     if lab.has_real_nodes and not _is_set(settings, _ENCRYPTION) and not has_wireguard():
         missing[_ENCRYPTION] = "none"
+    if lab.has_real_nodes and not _is_set(settings, "talosVersion"):
+        missing["talosVersion"] = real_nodes.TALOS_VERSION
     arguments = [f"--plaintext={path}={value}" for path, value in missing.items()]
     if settings.get("hcloud:endpoint") != lab.endpoint or "hcloud:token" not in settings:
         arguments.append(f"--plaintext=hcloud:endpoint={lab.endpoint}")

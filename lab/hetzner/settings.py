@@ -22,7 +22,7 @@ class Settings:
     """First two octets of every public IPv4 address."""
     rescue_port: int = 0
     """SSH port of the rescue systems. 0: any free one, so that instances can share a prefix."""
-    talos_versions: tuple[str, ...] = ("v1.14.9",)
+    talos_versions: tuple[str, ...] = ("v1.15.1", "v1.14.9")
     """Talos releases of which snapshots exist, the newest snapshot first."""
     action_seconds: float = 0.2
     """How long a server creation takes; other actions take a fixed share of it. 0: no waiting."""

@@ -58,7 +58,7 @@ def test_the_machine_spec_matches_the_ordered_server(
         "id": 1001,
         "name": "a",
         "user_data": "machine: {}",
-        "image": {"os": "talos", "talos_version": "v1.14.9"},
+        "image": {"os": "talos", "talos_version": "v1.15.1"},
         "architecture": "x86",
         "server_type": {"name": "cx33", "cores": 4, "memory_gb": 8, "disk_gb": 80},
         "location": "nbg1",
@@ -212,7 +212,7 @@ def test_a_restart_keeps_resources_and_resyncs_machines(
         assert fake.machines[kept.id]["user_data"] == "zebra"
         cloud = client(root)
         assert [network.name for network in cloud.networks.get_all()] == ["lab"]
-        assert len(cloud.images.get_all(label_selector="os=talos")) == 2
+        assert len(cloud.images.get_all(label_selector="os=talos")) == 4
         assert new_server(cloud, "new").id == 1003
 
 

@@ -364,7 +364,7 @@ def _talosctl() -> Executable:
         file=paths.BIN / "talosctl",
         version=version,
         version_arguments=("version", "--client", "--short"),
-        is_compatible=lambda installed: installed[:2] == (1, 14),
+        is_compatible=lambda installed: installed[:2] == (1, 15),
         release=releases.talosctl(version),
     )
 

@@ -19,6 +19,11 @@ class _Change:
     new: str
 
 
+TALOS = "v1.14.1"
+"""The version that `lab/real/go.mod` requires."""
+
+_TALOS_SUM = "h1:hBTn0gwcy0WK6gHsijCtHZCED1BtzA3Wh3w41NL6s3s="
+
 RUNC = "v1.5.1"
 """The version that Talos has."""
 
@@ -162,7 +167,7 @@ def prepare() -> None:
     Raises:
         InstallError: a module cannot be downloaded, or a patch does not apply.
     """
-    _change("talos", source("github.com/siderolabs/talos", _LAB), _TALOS)
+    _change("talos", source(f"github.com/siderolabs/talos@{TALOS}", _LAB, _TALOS_SUM), _TALOS)
     for file in _REMOVED_FILES:
         (copy_of("talos") / file).unlink()
     _change("runc", source(f"github.com/opencontainers/runc@{RUNC}", _LAB, _RUNC_SUM), _RUNC)

@@ -15,6 +15,9 @@ from lab.tools.progress import Progress
 NAME = "real-nodes"
 """Name in `lab install`."""
 
+TALOS_VERSION = "v1.14.9"
+"""The `talosVersion` for real nodes. They run `changed_modules.TALOS`, whichever they report."""
+
 _SOURCE = paths.ROOT / "lab" / "real"
 _REAL = paths.REAL_NODES
 _BIN = _REAL / "bin"

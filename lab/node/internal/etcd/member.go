@@ -34,9 +34,9 @@ type Member struct {
 
 // HasData tells whether the node is or was a member: Talos refuses to bootstrap then.
 func (m *Member) HasData() bool {
-	entries, _ := os.ReadDir(m.DataDir) //nolint:errcheck // a missing directory holds no data
+	_, err := os.Stat(filepath.Join(m.DataDir, "member"))
 
-	return len(entries) > 0
+	return err == nil
 }
 
 // ClientURL is where the member serves clients.
@@ -210,6 +210,38 @@ func (m *Member) Join(ctx context.Context, wires []string) (initialCluster strin
 	}
 
 	return strings.Join(parts, ","), added.Member.ID, nil
+}
+
+// RemoveUnlessVoter removes a learner from the cluster of a running member. One that is gone already is no error.
+func (m *Member) RemoveUnlessVoter(ctx context.Context, id uint64, wires []string) (isVoter bool, err error) {
+	client, err := m.Client(ctx, wires...)
+	if err != nil {
+		return false, err
+	}
+	defer client.Close() //nolint:errcheck
+
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+
+	// Without this member the others may have no quorum.
+	list, err := client.MemberList(ctx, clientv3.WithSerializable())
+	if err != nil {
+		return false, err
+	}
+
+	for _, member := range list.Members {
+		if member.ID != id {
+			continue
+		}
+
+		if !member.IsLearner {
+			return true, nil
+		}
+
+		_, err = client.MemberRemove(ctx, id)
+	}
+
+	return false, err
 }
 
 // Promote makes a learner a voting member; it fails until the learner has caught up.

@@ -74,6 +74,10 @@ func (b *Boot) apply(ctx context.Context, request *machineapi.ApplyConfiguration
 	}
 
 	cfg, warnings, err := machineconfig.Check(ctx, request.Data, b.State)
+	if err == nil {
+		err = machineconfig.CheckKinds(cfg, b.Version())
+	}
+
 	if err != nil {
 		return nil, nil, status.Error(codes.InvalidArgument, err.Error())
 	}

@@ -170,7 +170,7 @@ func (b *Boot) bootUp(ctx context.Context) {
 		return
 	}
 
-	b.State = newState(ctx)
+	b.State = newState(ctx, b.HasEtcdControllers())
 	b.api = b.env.NewAPI(b)
 	b.run(func(ctx context.Context) {
 		<-ctx.Done()
@@ -228,6 +228,10 @@ func (b *Boot) loadConfig(userData string) (config.Provider, []byte, error) {
 	}
 
 	cfg, warnings, err := machineconfig.Load(data)
+	if err == nil {
+		err = machineconfig.CheckKinds(cfg, b.Version())
+	}
+
 	if err != nil {
 		return nil, nil, err
 	}

@@ -8,7 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	etcdres "github.com/siderolabs/talos/pkg/machinery/resources/etcd"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"oxide.lab/node/internal/etcd"
 	"oxide.lab/node/internal/fabric"
@@ -25,7 +29,14 @@ type etcdService struct {
 	fromSnapshot, skipHash bool
 	stopped                bool
 	hard                   bool
+	// membership is the EtcdMembershipStatus of Talos 1.15.
+	membership etcdres.MembershipStatusSpec
+	// restarts is set while the member is stopped for changed settings.
+	restarts atomic.Bool
 }
+
+// etcdStopTimeout is how long a member may take to end by itself.
+const etcdStopTimeout = 3 * time.Second
 
 func (e *etcdService) isRunning() bool {
 	e.mu.Lock()
@@ -69,7 +80,7 @@ func (e *etcdService) halt() {
 	if hard {
 		p.Stop(0)
 	} else {
-		p.Stop(3 * time.Second)
+		p.Stop(etcdStopTimeout)
 	}
 
 	e.set(nil)
@@ -77,7 +88,7 @@ func (e *etcdService) halt() {
 
 // etcdAddress is the address that the node advertises to etcd, by cluster.etcd.advertisedSubnets.
 func (b *Boot) etcdAddress() (netip.Addr, error) {
-	subnets := b.Config().Cluster().Etcd().AdvertisedSubnets()
+	subnets := b.Config().EtcdMemberConfig().AdvertisedSubnets()
 
 	addrs := machineconfig.FilterAddrs(b.Addresses(), subnets)
 	if len(addrs) == 0 {
@@ -96,7 +107,7 @@ func (b *Boot) Etcd() *etcd.Member {
 		LogFile:   filepath.Join(b.logDir(), "etcd.log"),
 		Binary:    filepath.Join(b.env.BinDir, "etcd"),
 		PKI:       etcd.PKI{Dir: filepath.Join(b.runDir(), "etcd")},
-		ExtraArgs: b.Config().Cluster().Etcd().ExtraArgs(),
+		ExtraArgs: b.Config().EtcdMemberConfig().ExtraArgs(),
 	}
 }
 
@@ -126,7 +137,13 @@ func (b *Boot) EtcdPeers() ([]string, error) {
 // runEtcd keeps the member running: it founds a cluster when asked to bootstrap, joins one that is there, and goes on
 // with the data of an earlier boot.
 func (b *Boot) runEtcd(ctx context.Context) {
-	b.Services.Set("etcd", ServicePreparing, "Running pre state")
+	start := b.startEtcd
+
+	if b.HasEtcdControllers() {
+		start = (&controlledEtcd{Boot: b}).start
+	} else {
+		b.Services.Set("etcd", ServicePreparing, "Running pre state")
+	}
 
 	for ctx.Err() == nil {
 		change := b.changed.Wait()
@@ -143,7 +160,9 @@ func (b *Boot) runEtcd(ctx context.Context) {
 			continue
 		}
 
-		learner, p, err := b.startEtcd(ctx)
+		settings := b.etcdSettings()
+
+		learner, p, err := start(ctx)
 		if err != nil {
 			b.setWaitReason("etcd", err.Error())
 
@@ -165,14 +184,21 @@ func (b *Boot) runEtcd(ctx context.Context) {
 			go b.promoteEtcd(watching, learner)
 		}
 
+		if b.HasEtcdControllers() {
+			go b.restartOnChange(watching, settings, p)
+		}
+
 		go b.checkEtcd(watching)
 		go b.followEtcdVersions(watching)
 
 		select {
 		case <-p.Done():
 			b.etcd.set(nil)
+			cancel()
 
-			if !b.EtcdLeft() {
+			if b.etcd.restarts.Swap(false) {
+				b.Services.Set("etcd", ServicePreparing, "Running pre state")
+			} else if !b.EtcdLeft() {
 				b.setWaitReason("etcd", fmt.Sprintf("etcd ended: %v", p.Err()))
 				b.Services.Set("etcd", ServiceWaiting, "Error running etcd, going to restart forever: "+fmt.Sprint(p.Err()))
 			}
@@ -195,7 +221,7 @@ func (b *Boot) startEtcd(ctx context.Context) (learner uint64, p *process.Proces
 		return 0, nil, err
 	}
 
-	switch err := b.pullFor("etcd", b.Config().Cluster().Etcd().Image()); {
+	switch err := b.pullFor("etcd", b.Config().EtcdMemberConfig().Image()); {
 	case errors.Is(err, errGivenUp):
 		b.etcd.giveUp()
 
@@ -206,8 +232,7 @@ func (b *Boot) startEtcd(ctx context.Context) (learner uint64, p *process.Proces
 		return 0, nil, err
 	}
 
-	member := b.Etcd()
-	if err := member.PKI.Write(b.Config().Cluster().Etcd().CA(), member.Name, []string{member.Wire, address.String()}); err != nil {
+	if err := b.prepareEtcd(address); err != nil {
 		return 0, nil, err
 	}
 
@@ -215,7 +240,7 @@ func (b *Boot) startEtcd(ctx context.Context) (learner uint64, p *process.Proces
 		return 0, nil, err
 	}
 
-	b.env.Fabric.Advertise(member.Wire, address.String())
+	member := b.Etcd()
 
 	var initial, state string
 
@@ -227,6 +252,9 @@ func (b *Boot) startEtcd(ctx context.Context) (learner uint64, p *process.Proces
 		switch {
 		case bootstrap && fromSnapshot:
 			if err := b.recoverEtcd(ctx, skipHash); err != nil {
+				b.etcd.giveUp()
+				b.Services.Set("etcd", ServiceFailed, "Failed to run pre stage: "+err.Error())
+
 				return 0, nil, err
 			}
 		case bootstrap:
@@ -236,16 +264,9 @@ func (b *Boot) startEtcd(ctx context.Context) (learner uint64, p *process.Proces
 
 			b.Services.Set("etcd", ServicePreparing, "Running pre state")
 
-			wires, err := b.EtcdPeers()
-			if err != nil {
-				return 0, nil, fmt.Errorf("waiting to join the cluster; the first control plane needs `talosctl bootstrap` (%w)", err)
+			if initial, learner, err = b.joinEtcd(ctx); err != nil {
+				return 0, nil, err
 			}
-
-			if initial, learner, err = member.Join(ctx, wires); err != nil {
-				return 0, nil, fmt.Errorf("failed to build initial etcd cluster: %w", err)
-			}
-
-			b.machine.Note(EventEtcdJoin, "member %016x added as learner", learner)
 		}
 	}
 
@@ -254,18 +275,52 @@ func (b *Boot) startEtcd(ctx context.Context) (learner uint64, p *process.Proces
 	return learner, p, err
 }
 
+// prepareEtcd writes the member's certificates, and tells the lab which address it advertises.
+func (b *Boot) prepareEtcd(address netip.Addr) error {
+	member := b.Etcd()
+	b.env.Fabric.Advertise(member.Wire, address.String())
+
+	return member.PKI.Write(b.Config().EtcdCAConfig().IssuingCA(), member.Name, []string{member.Wire, address.String()})
+}
+
+// joinEtcd adds the member to the running cluster as a learner.
+func (b *Boot) joinEtcd(ctx context.Context) (initial string, learner uint64, err error) {
+	wires, err := b.EtcdPeers()
+	if err != nil {
+		return "", 0, fmt.Errorf("waiting to join the cluster; the first control plane needs `talosctl bootstrap` (%w)", err)
+	}
+
+	if initial, learner, err = b.Etcd().Join(ctx, wires); err != nil {
+		return "", 0, fmt.Errorf("failed to build initial etcd cluster: %w", err)
+	}
+
+	b.machine.Note(EventEtcdJoin, "member %016x added as learner", learner)
+
+	return initial, learner, nil
+}
+
 // promoteEtcd makes the new member a voter once it has caught up.
 func (b *Boot) promoteEtcd(ctx context.Context, id uint64) {
 	for pause(ctx, 2*time.Second) {
 		wires, err := b.EtcdPeers()
+		if err == nil && b.env.Faults.Take(b.machine.Hardware().Name, FaultLearnerLags) {
+			err = rpctypes.ErrMemberLearnerNotReady
+		}
+
 		if err == nil {
 			err = b.Etcd().Promote(ctx, id, wires)
 		}
 
 		if err == nil {
+			os.Remove(b.learnerMarker()) //nolint:errcheck // only Talos 1.15 writes one
+			b.setMembership(etcdres.MembershipPhaseMember, id, nil)
 			b.machine.Note(EventEtcdJoin, "member %016x promoted", id)
 
 			return
+		}
+
+		if ctx.Err() == nil {
+			b.setMembership(etcdres.MembershipPhaseLearner, id, err)
 		}
 	}
 }
@@ -290,8 +345,16 @@ func (b *Boot) checkEtcd(ctx context.Context) {
 
 // Bootstrap founds a cluster on this node, which has no data of one: an empty one, or the one of the uploaded snapshot.
 func (b *Boot) Bootstrap(fromSnapshot, skipHash bool) {
+	if !b.HasEtcdControllers() {
+		b.Services.Set("etcd", ServicePreparing, "Running pre state")
+	}
+
 	b.etcd.mu.Lock()
 	b.etcd.bootstrap, b.etcd.fromSnapshot, b.etcd.skipHash, b.etcd.stopped = true, fromSnapshot, skipHash, false
+
+	if b.HasEtcdControllers() {
+		b.publishBootstrapRequest()
+	}
 	b.etcd.mu.Unlock()
 
 	how := "etcd founds a cluster"
@@ -318,7 +381,12 @@ func (b *Boot) DropEtcd() error {
 	b.etcd.mu.Unlock()
 
 	b.etcd.halt()
-	b.Services.Set("etcd", ServiceFinished, "Service finished successfully")
+	b.setMembership(etcdres.MembershipPhaseLeft, 0, nil)
+
+	if _, isRegistered := b.Services.Get("etcd"); isRegistered {
+		b.Services.Set("etcd", ServiceFinished, "Service finished successfully")
+	}
+
 	b.machine.Note(EventEtcdLeave, "the member has left and its data is removed")
 	b.setWaitReason("etcd", "")
 

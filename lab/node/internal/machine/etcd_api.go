@@ -9,6 +9,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/status"
+
+	"oxide.lab/node/internal/machineconfig"
 )
 
 // leaveTimeout bounds the retries of a member that cannot leave yet.
@@ -65,6 +67,10 @@ func (b *Boot) LocalMember(ctx context.Context) (uint64, error) {
 // quorum would be lost, and so for the last member.
 func (b *Boot) LeaveEtcd(ctx context.Context) error {
 	if !b.Etcd().HasData() {
+		if b.HasEtcdControllers() && machineconfig.IsControlPlane(b.Config()) {
+			return b.DropEtcd()
+		}
+
 		return nil
 	}
 

@@ -17,6 +17,12 @@ func (b *Boot) recoverEtcd(ctx context.Context, skipHash bool) error {
 		return fmt.Errorf("error verifying snapshot: %w", err)
 	}
 
+	if b.env.Faults.Take(b.machine.Hardware().Name, FaultDamagedSnapshot) {
+		if err := damage(file); err != nil {
+			return err
+		}
+	}
+
 	if err := b.Etcd().Restore(ctx, filepath.Join(b.env.BinDir, "etcdutl"), file, skipHash); err != nil {
 		return fmt.Errorf("error recovering from the snapshot: %w", err)
 	}
@@ -24,4 +30,15 @@ func (b *Boot) recoverEtcd(ctx context.Context, skipHash bool) error {
 	b.machine.Note(EventBootstrap, "snapshot restored")
 
 	return os.Remove(file)
+}
+
+func damage(file string) error {
+	data, err := os.ReadFile(file)
+	if err != nil || len(data) == 0 {
+		return err
+	}
+
+	data[len(data)-1] ^= 1
+
+	return writeFile(file, data)
 }

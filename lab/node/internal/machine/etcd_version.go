@@ -25,6 +25,7 @@ var etcdReleases = []struct{ talos, etcd semver.Version }{
 	{semver.MustParse("1.13.1"), semver.MustParse("3.6.11")},
 	{semver.MustParse("1.13.4"), semver.MustParse("3.6.12")},
 	{semver.MustParse("1.14.0"), semver.MustParse("3.7.1")},
+	{semver.MustParse("1.15.0"), semver.MustParse("3.7.5")},
 }
 
 // oldestBeside is the oldest member that etcd 3.7 is meant to meet, by its upgrade guide.

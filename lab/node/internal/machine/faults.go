@@ -30,6 +30,10 @@ const (
 	FaultSlowInstall = "slow_install"
 	// FaultInstallFails makes the installer find the boot partition full.
 	FaultInstallFails = "install_fails"
+	// FaultLearnerLags keeps a learner of etcd from catching up, so its promotion fails.
+	FaultLearnerLags = "learner_lags"
+	// FaultDamagedSnapshot changes the last byte of a snapshot that is uploaded for a restore.
+	FaultDamagedSnapshot = "damaged_snapshot"
 	// FaultBlockedAddress makes registry.k8s.io answer Address with 403, whichever server has that address.
 	FaultBlockedAddress = "blocked_address"
 )
@@ -37,7 +41,8 @@ const (
 // FaultKinds are all kinds of faults.
 var FaultKinds = []string{
 	FaultSlowBoot, FaultNeverBoots, FaultRebootNeverReturns, FaultDead, FaultApplyFails, FaultImageNotFound, FaultFallsBack,
-	FaultSlowInstall, FaultInstallFails, FaultServiceImageNotFound, FaultBlockedAddress,
+	FaultSlowInstall, FaultInstallFails, FaultServiceImageNotFound, FaultLearnerLags, FaultDamagedSnapshot,
+	FaultBlockedAddress,
 }
 
 // Fault is something that goes wrong on demand.

@@ -27,6 +27,7 @@ const (
 	EventEtcdJoin     = "etcd-join"
 	EventEtcdLeave    = "etcd-leave"
 	EventEtcdRemove   = "etcd-remove"
+	EventEtcdRestart  = "etcd-restart"
 	EventBootstrap    = "bootstrap"
 	EventUpgradeBegin = "upgrade-begin"
 	EventUpgradeEnd   = "upgrade-end"

@@ -130,7 +130,7 @@ func (b *Boot) writeEtcd(ctx context.Context) {
 		spec := etcdres.NewSpec(etcdres.NamespaceName, etcdres.SpecID)
 		spec.TypedSpec().Name = b.Hostname()
 		spec.TypedSpec().AdvertisedAddresses = []netip.Addr{address}
-		spec.TypedSpec().Image = b.Config().Cluster().Etcd().Image()
+		spec.TypedSpec().Image = b.Config().EtcdMemberConfig().Image()
 		b.put(ctx, spec)
 	}
 
@@ -199,6 +199,10 @@ func (b *Boot) unmet() []runtime.UnmetCondition {
 	}
 
 	var services []string
+
+	if _, isRegistered := b.Services.Get("etcd"); !isRegistered && machineconfig.IsControlPlane(b.Config()) {
+		services = append(services, "etcd not running")
+	}
 
 	for _, service := range b.Services.List() {
 		switch {

@@ -255,7 +255,9 @@ func (b *Boot) setMachineStage(stage runtime.MachineStage) (previous runtime.Mac
 // finishBoot ends the boot sequence once all services are up.
 func (b *Boot) finishBoot() {
 	required := []string{"apid", "kubelet"}
-	if machineconfig.IsControlPlane(b.Config()) {
+
+	// Talos 1.15 waits for etcd only if it is registered by now.
+	if machineconfig.IsControlPlane(b.Config()) && !b.HasEtcdControllers() {
 		required = append(required, "etcd")
 	}
 

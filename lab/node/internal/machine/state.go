@@ -8,7 +8,6 @@ import (
 	"github.com/cosi-project/runtime/pkg/resource/meta"
 	"github.com/cosi-project/runtime/pkg/state"
 	"github.com/cosi-project/runtime/pkg/state/impl/inmem"
-	"github.com/cosi-project/runtime/pkg/state/impl/namespaced"
 	"github.com/cosi-project/runtime/pkg/state/registry"
 	"github.com/siderolabs/talos/pkg/machinery/resources/block"
 	"github.com/siderolabs/talos/pkg/machinery/resources/cluster"
@@ -34,8 +33,8 @@ import (
 )
 
 // newState makes the node's resource store with the namespaces and types that `talosctl get` knows.
-func newState(ctx context.Context) state.State {
-	store := state.WrapCore(namespaced.NewState(inmem.Build))
+func newState(ctx context.Context, hasEtcdControllers bool) state.State {
+	store := state.WrapCore(inmem.NewState())
 	namespaces := registry.NewNamespaceRegistry(store)
 	types := registry.NewResourceRegistry(store)
 
@@ -68,6 +67,12 @@ func newState(ctx context.Context) state.State {
 
 	for _, definition := range definitions {
 		types.Register(ctx, definition) //nolint:errcheck
+	}
+
+	if hasEtcdControllers {
+		types.Register(ctx, &etcd.BootstrapRequest{}) //nolint:errcheck
+		types.Register(ctx, &etcd.MembershipStatus{}) //nolint:errcheck
+		types.Register(ctx, &etcd.ServiceSpec{})      //nolint:errcheck
 	}
 
 	return store

@@ -11,8 +11,10 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"slices"
 	"strings"
 
+	"github.com/blang/semver/v4"
 	"github.com/cosi-project/runtime/pkg/state"
 	"github.com/siderolabs/talos/pkg/machinery/config"
 	"github.com/siderolabs/talos/pkg/machinery/config/configdiff"
@@ -82,6 +84,29 @@ func Load(data []byte) (cfg config.Provider, warnings []string, err error) {
 func checkKubernetes(cfg config.Provider) error {
 	if cfg.K8sClusterConfig() == nil || cfg.K8sNetworkConfig() == nil {
 		return errors.New("the config has no cluster endpoint or no cluster network, and the lab has no nodes without Kubernetes")
+	}
+
+	if IsControlPlane(cfg) && (cfg.EtcdCAConfig() == nil || cfg.EtcdMemberConfig() == nil) {
+		return errors.New("the config has no etcd, and the lab has no control planes without it")
+	}
+
+	return nil
+}
+
+// newKinds are the kinds of documents that Talos 1.15 has added.
+var newKinds = []string{
+	"CPUPartitionConfig", "CPUScalingConfig", "ContentLibraryConfig", "DiskSMARTConfig", "EtcdCAConfig", "EtcdMemberConfig",
+	"InlineDataVolumeConfig", "KubeAuthenticationWebhookConfig", "MacVLANConfig", "NetworkLinkIngressConfig",
+	"SeccompProfileConfig", "StaticEndpointsConfig", "StoragePoolConfig", "VXLANConfig", "VirtualMachineConfig",
+	"VirtualMachineProfileConfig", "WorkloadResourceConfig",
+}
+
+// CheckKinds refuses the documents that the lab's library knows, and an older Talos does not.
+func CheckKinds(cfg config.Provider, talos semver.Version) error {
+	for _, document := range cfg.Documents() {
+		if talos.Minor < 15 && slices.Contains(newKinds, document.Kind()) {
+			return fmt.Errorf("%q %q: not registered", document.Kind(), document.APIVersion())
+		}
 	}
 
 	return nil

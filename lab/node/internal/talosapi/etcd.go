@@ -92,8 +92,8 @@ func (s *machineServer) EtcdLeaveCluster(ctx context.Context, _ *machineapi.Etcd
 		return nil, err
 	}
 
-	// Without a member of its own, Talos waits for one.
-	if !s.boot.Etcd().HasData() {
+	// Without a member of its own, Talos before 1.15 waits for one.
+	if !s.boot.Etcd().HasData() && !s.boot.HasEtcdControllers() {
 		client, err := s.boot.EtcdClient(ctx, true)
 		if err != nil {
 			return nil, err

@@ -7,6 +7,8 @@ import (
 	"slices"
 
 	machineapi "github.com/siderolabs/talos/pkg/machinery/api/machine"
+
+	"oxide.lab/node/internal/machineconfig"
 )
 
 const (
@@ -25,8 +27,7 @@ func (s *machineServer) List(in *machineapi.ListRequest, stream machineapi.Machi
 	missing := fmt.Errorf("lstat %s: no such file or directory", root)
 	entries, err := os.ReadDir(s.boot.Etcd().DataDir)
 	// A control plane has the directory also while it is empty.
-	_, hasService := s.boot.Services.Get("etcd")
-	exists := err == nil || hasService
+	exists := err == nil || machineconfig.IsControlPlane(s.boot.Config())
 
 	var names []string
 

@@ -86,8 +86,8 @@ func (s *machineServer) Bootstrap(_ context.Context, in *machineapi.BootstrapReq
 		return nil, err
 	}
 
-	if s.boot.Etcd().HasData() {
-		return nil, status.Error(codes.AlreadyExists, "etcd data directory is not empty")
+	if err := s.boot.MayBootstrap(); err != nil {
+		return nil, err
 	}
 
 	s.boot.Bootstrap(in.RecoverEtcd, in.RecoverSkipHashCheck)

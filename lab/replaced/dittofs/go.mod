@@ -1,0 +1,3 @@
+module github.com/marmos91/dittofs
+
+go 1.27.0

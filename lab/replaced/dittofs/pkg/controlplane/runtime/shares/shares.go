@@ -1,0 +1,4 @@
+// Package shares is a stand-in; see package store.
+package shares
+
+type LocalStoreDefaults struct{ JournalRoot string }
