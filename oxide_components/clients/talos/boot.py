@@ -2,8 +2,8 @@
 Ask Talos whether a node has finished booting.
 
 The boot ends once every service has started, including those of system extensions. The node can be
-Ready before that. After 70 minutes, Talos gives up and reboots. A control plane's boot needs etcd's
-quorum, so never wait for it before the bootstrap or during a repair.
+Ready before that. After 70 minutes, Talos gives up and reboots. A control plane's boot can need
+etcd's quorum, so never wait for it before the bootstrap or during a repair.
 """
 
 from collections.abc import Mapping

@@ -4,7 +4,6 @@ import re
 
 from oxide_components.common.facts.nodes import Endpoint
 
-from .node_api import Service
 from .talosctl import Talosctl, TalosError, ask
 
 _ALREADY_DONE = re.compile(r"AlreadyExists|already bootstrapped|etcd data directory is not empty")
@@ -28,8 +27,3 @@ def bootstrap_etcd(talosctl: Talosctl, node: Endpoint, *flags: str, timeout: flo
         if _STILL_BOOTING.search(output):
             raise StillBootingError(str(error)) from error
         raise
-
-
-def has_rejected_snapshot(etcd: Service) -> bool:
-    """Return whether a failed etcd service could not read the snapshot to restore."""
-    return "snapshot" in etcd.event

@@ -162,7 +162,7 @@ def answer(talosctl: Talosctl, node: Endpoint, subcommand: str) -> str:
 
     If etcd is not running, talosctl gives no useful reason: it times out or reports a missing
     certificate. This function then raises a TalosError that quotes the last event of Talos' etcd
-    service, such as "Waiting for time sync".
+    service, such as "Waiting for time sync", or why Talos 1.15 has not registered the service.
     """
     try:
         return ask(talosctl, node, "etcd", subcommand, timeout=_USUAL_TIME)

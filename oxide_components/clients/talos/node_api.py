@@ -11,6 +11,7 @@ from typing import Any
 
 from oxide_components.common.facts.image_factory import VIRTUAL_EXTENSIONS
 from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.versions import LIVE_ETCD_TALOS, parse_talos
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.process.progress import stop_if_interrupted
@@ -29,6 +30,9 @@ _REFUSED = re.compile(r"^error applying (new )?configuration: ")
 _PUBLIC_IMAGE = re.compile(r"(ghcr\.io/siderolabs|registry\.k8s\.io)/[\w/-]+:[\w.-]+$")
 _LIKE_A_VALUE = re.compile(r'"([^"]*)"|(?<![^\s"])([^\s"]*[\d/=@_][^\s"]*)')
 _SERVICE_ROW = re.compile(r"^\S+ +(\S+) +(\w+) +(OK|Fail|\?) +\S* ago *(.*)$", re.MULTILINE)
+_UNREADABLE_SNAPSHOT = re.compile(r"error (verifying|recovering from the) snapshot")
+_UNREGISTERED = "is not registered"
+_FAILED_RECOVERY = "failed to recover etcd from the snapshot"
 _LOST = re.compile(r"Unavailable|DeadlineExceeded|Canceled|EOF|connection (reset|closed)")
 
 
@@ -50,8 +54,14 @@ class Service:
     is_given_up: bool
     """
     Whether the service failed before it could start, for example because its image could not be
-    pulled for two minutes. Talos does not retry such a service.
+    pulled for two minutes, and Talos does not retry it.
     """
+    is_retried: bool = False
+    """Whether it failed in that way, but Talos retries it each minute, as 1.15 does with etcd."""
+    is_registered: bool = True
+    """False for an etcd that waits for its data. `state` is then the phase of its membership."""
+    has_rejected_snapshot: bool = False
+    """Whether etcd could not be restored from the snapshot of the last bootstrap."""
     awaits_config: bool = False
     """Whether the service of a system extension waits for its ExtensionServiceConfig."""
     is_crashing: bool = False
@@ -64,6 +74,21 @@ class Service:
 
     def __str__(self) -> str:
         return f"{self.state}: {self.event}" if self.event else self.state
+
+
+def has_etcd_controllers(talos_version: str | None) -> bool:
+    """
+    Return whether this Talos runs etcd through controllers.
+
+    They retry a failed pull of its image, and let an interrupted learner join from scratch.
+    """
+    version = parse_talos(talos_version or "")
+    return version is not None and version.series >= LIVE_ETCD_TALOS
+
+
+def etcd_query(etcd: Service | None) -> str:
+    """Return the arguments with which talosctl shows why this etcd is not running."""
+    return "service etcd" if etcd is None or etcd.is_registered else "get etcdmembershipstatus"
 
 
 def service_of(answer: str) -> Service:
@@ -85,6 +110,7 @@ def _service(state: str, event: str) -> Service:
         state=state,
         event=event,
         is_given_up=state == "Failed" and "run pre stage" in event,
+        has_rejected_snapshot=state == "Failed" and bool(_UNREADABLE_SNAPSHOT.search(event)),
         awaits_config=state == "Waiting" and "extension service config" in event,
         is_crashing=state == "Waiting" and "going to restart" in event,
     )
@@ -176,8 +202,36 @@ class TalosNode:
 
     def service(self, name: str) -> Service:
         """Return a service's state, with an event that is safe to show if it is not running."""
-        service = service_of(self.ask("service", name))
+        service = self._etcd() if name == "etcd" else service_of(self.ask("service", name))
         return replace(service, event="") if service.is_running else self._redacted(service)
+
+    def _etcd(self) -> Service:
+        try:
+            service = service_of(self.ask("service", "etcd"))
+        except TalosError as error:
+            if _UNREGISTERED in str(error) + error.output and has_etcd_controllers(self.version()):
+                return self._unregistered_etcd()
+            raise
+        if service.is_given_up and has_etcd_controllers(self.version()):
+            return replace(service, is_given_up=False, is_retried=True)
+        return service
+
+    def _unregistered_etcd(self) -> Service:
+        """Talos 1.15 registers etcd only once it has data, is bootstrapped, or has joined."""
+        waiting = Service(state="not started", event="", is_given_up=False, is_registered=False)
+        # A failed restore stays in the status while Talos tries the next snapshot. Talos marks a
+        # request with a finalizer when it is done, so read the request first.
+        requests = self.get("etcdbootstraprequest", what="its bootstrap request")
+        if any(not value_at(request, "metadata.finalizers") for request in requests):
+            return replace(waiting, state="bootstrapping")
+        match self.get("etcdmembershipstatus", what="its etcd membership"):
+            case [{"spec": {"phase": phase} as spec}]:
+                event = str(spec.get("error", ""))
+                is_rejected = event.startswith(_FAILED_RECOVERY)
+                # The rest only says that there is no cluster to join.
+                event = event.partition("; ")[0] if is_rejected else event
+                return replace(waiting, state=phase, event=event, has_rejected_snapshot=is_rejected)
+        return waiting
 
     def pending_services(self) -> dict[str, Service]:
         """Return the services that have not started, or whose health check fails."""

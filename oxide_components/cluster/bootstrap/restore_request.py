@@ -21,6 +21,11 @@ from .bootstrap_props import BootstrapProps, Servers
 
 LABEL_REQUEST: Final = "oxide/restore-request"
 
+ANOTHER_SNAPSHOT: Final = (
+    "set backup.restoreFrom to a different snapshot (docs/restore.md#selecting-the-snapshot), and "
+    "run `pulumi up`"
+)
+
 
 def with_request(olds: BootstrapProps | None, news: BootstrapProps) -> BootstrapProps:
     """Identify the requested restore. If it is finished, move the file to `used_snapshot`."""

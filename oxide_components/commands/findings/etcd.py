@@ -5,6 +5,8 @@ from contextlib import suppress
 from typing import Final
 
 from oxide_components.clients.talos.etcd import NO_SPACE, MemberStatus, Quorum
+from oxide_components.clients.talos.node_api import etcd_query, has_etcd_controllers
+from oxide_components.cluster.bootstrap.restore_request import ANOTHER_SNAPSHOT
 from oxide_components.cluster.machine_config.config_diff import documents_by_name
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
@@ -32,7 +34,17 @@ def etcd_findings(survey: Survey) -> Iterator[Finding]:
     yield from _corruption(survey, answers)
 
 
-def given_up_finding(survey: Survey, node: NodeReport) -> Finding:
+def failed_start_finding(survey: Survey, node: NodeReport) -> Finding:
+    """Explain a node that `has_failed_etcd`."""
+    service = node.etcd_service
+    if service and service.has_rejected_snapshot:
+        return Finding(node.name, f"etcd rejects the snapshot: {service.event}", ANOTHER_SNAPSHOT)
+    if service and service.is_retried:
+        step = (
+            "Talos tries again each minute. If a change to the settings caused this, revert it, "
+            "and run `pulumi up`"
+        )
+        return Finding(node.name, f"etcd cannot start: {service.event}", step)
     step = f"run `talosctl -n {node.address} reboot`: Talos retries etcd only after a reboot"
     if not survey.may_have_etcd_data:
         step = "run `pulumi up`, which bootstraps it again"
@@ -41,7 +53,7 @@ def given_up_finding(survey: Survey, node: NodeReport) -> Finding:
 
 def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
     failed = [node for node in members if node.observed.is_voting is False]
-    yield from (given_up_finding(survey, node) for node in failed if "etcd" in node.given_up)
+    yield from (failed_start_finding(survey, node) for node in failed if node.has_failed_etcd)
     quorum = Quorum(members=len(members), voting=len(members) - len(failed))
     # A control plane that has not joined yet is no voter. Only a quorum keeps a leader.
     has_leader = any(node.observed.is_voting for node in members)
@@ -62,23 +74,28 @@ def _votes(survey: Survey, members: Sequence[NodeReport]) -> Iterator[Finding]:
         return
     learners = [node.name for node in failed if node.is_learner]
     for node in failed:
-        if node.member and "etcd" not in node.given_up:
+        if node.member and not node.has_failed_etcd:
             step = _member_fix(node, learners)
             yield Finding(node.name, f"etcd: {node.member.not_voting_reason}", step)
 
 
 def _member_fix(node: NodeReport, learners: Sequence[str]) -> str:
     replacement = f"run `oxide replace {node.name}`, which erases the disk"
+    talosctl = f"talosctl -n {node.address}"
+    if node.name in learners and has_etcd_controllers(node.observed.talos_version):
+        return (
+            "Talos promotes it once it has caught up. If it is still a learner in ten minutes, run "
+            f"`{talosctl} reboot`: it then joins from scratch. If that does not help, {replacement}"
+        )
     if node.name in learners:
         # Talos promotes a member only in the start of etcd that has found its data directory empty.
         return (
             "Talos retries the promotion for ten minutes after the node has joined, and never "
             f"after a reboot. Wait that long. If it is still a learner, {replacement}"
         )
-    talosctl = f"talosctl -n {node.address}"
     step = (
-        f"look at `{talosctl} service etcd`, and try `{talosctl} reboot`. If that does not help, "
-        f"{replacement}"
+        f"look at `{talosctl} {etcd_query(node.etcd_service)}`, and try `{talosctl} reboot`. "
+        f"If that does not help, {replacement}"
     )
     if learners:
         return f"if it is new, it joins by itself once {listed(learners)} votes. Otherwise {step}"
@@ -100,13 +117,16 @@ def _space(answers: Sequence[_Answer]) -> Iterator[Finding]:
         commands = [f"talosctl -n {report.address} etcd defrag" for report, _ in answers]
         step = f"run `{' && '.join([*commands, *[disarm] * is_full])}`"
     else:
+        versions = [report.observed.talos_version for report, _ in answers]
+        is_live = all(map(has_etcd_controllers, versions))
+        effect = "restarts etcd" if is_live else "reboots the control planes"
         larger = (
             f'set {_QUOTA} to "{2 * max(quota, size)}" in talos.patches.controlPlanes, and run '
-            "`pulumi up`, which reboots the control planes"
+            f"`pulumi up`, which {effect}"
         )
         # Deleting objects does not help a full etcd: Kubernetes cannot compact it without a write.
         step = (
-            f"{larger}. Each time the update waits for a rebooted node, run `{disarm}`"
+            f"{larger}. Each time the update waits for a node, run `{disarm}`"
             if is_full
             else f"delete unused Kubernetes objects, or {larger}"
         )

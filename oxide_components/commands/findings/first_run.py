@@ -8,7 +8,7 @@ from oxide_components.commands.state.recorded_cluster import RecordedCluster
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 
-from .etcd import given_up_finding
+from .etcd import failed_start_finding
 from .finding import Finding
 
 
@@ -20,11 +20,11 @@ def first_run_findings(survey: Survey) -> Iterator[Finding]:
             problem = f"has not started Kubernetes {node.api_server_tag}, its first version"
             step = f"look at `talosctl -n {node.address} logs kubelet`. {NO_IMAGES}"
             yield Finding(node.name, problem, step)
-        elif node.etcd_crash:
+        elif node.etcd_service and node.etcd_service.is_crashing:
             step = f"look at `talosctl -n {node.address} logs etcd`. Fix the cause, and run `pulumi up`"
-            yield Finding(node.name, f"etcd keeps exiting: {node.etcd_crash}", step)
-        elif "etcd" in node.given_up and not survey.is_bootstrapped:
-            yield given_up_finding(survey, node)
+            yield Finding(node.name, f"etcd keeps exiting: {node.etcd_service.event}", step)
+        elif node.has_failed_etcd and not survey.is_bootstrapped:
+            yield failed_start_finding(survey, node)
 
 
 def _keeps_old_version(survey: Survey, node: NodeReport) -> bool:

@@ -147,8 +147,12 @@ class Survey:
             declared = {node.name for node in self.cluster.nodes}
             names.update(self.cluster.server_ids.keys() - declared)
             names.update(self.cluster.leaving_nodes)
-        # Resuming the update cures neither a service that Talos has given up, nor a stuck learner.
-        stuck = {node.name for node in self.nodes if node.given_up or node.is_learner}
+        # Resuming the update cures neither a service that cannot start, nor a stuck learner.
+        stuck = {
+            node.name
+            for node in self.nodes
+            if node.given_up or node.has_failed_etcd or node.is_learner
+        }
         return {node.name for node in self.nodes if node.name in names} - stuck
 
     @property

@@ -13,7 +13,7 @@ from oxide_components.clients.talos import etcd
 from oxide_components.clients.talos.boot import RUNNING, UnfinishedBoot, explain_stage
 from oxide_components.clients.talos.controllers import Section
 from oxide_components.clients.talos.many_nodes import TalosNodes
-from oxide_components.clients.talos.node_api import TalosNode
+from oxide_components.clients.talos.node_api import Service, TalosNode
 from oxide_components.clients.talos.startup import may_lack_kubernetes_images, stopped_component
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 from oxide_components.clients.talos.volume_status import VolumeStatus
@@ -49,8 +49,8 @@ class NodeReport:
     """Read only from a control plane that is not Ready, but whose etcd works."""
     may_lack_images: bool = False
     """Read like `stopped_component`."""
-    etcd_crash: str = ""
-    """The last event of an etcd that keeps exiting."""
+    etcd_service: Service | None = None
+    """Read only from a control plane whose etcd does not vote."""
     member: etcd.MemberStatus | None = None
     given_up: dict[str, str] = field(default_factory=dict)
     """The last event of each failed service that Talos no longer restarts, by service name."""
@@ -75,6 +75,14 @@ class NodeReport:
     @property
     def is_learner(self) -> bool:
         return bool(self.member and self.member.is_learner)
+
+    @property
+    def has_failed_etcd(self) -> bool:
+        """Whether etcd cannot start, because it lacks its image or has rejected a snapshot."""
+        service = self.etcd_service
+        return service is not None and (
+            service.is_given_up or service.is_retried or service.has_rejected_snapshot
+        )
 
     @property
     def is_stopped(self) -> bool:
@@ -222,8 +230,8 @@ class NodeSurvey:
             with suppress(TalosError):
                 if (service := machine.service(name)).is_given_up:
                     report.given_up[name] = service.event
-                elif name == "etcd" and service.is_crashing:
-                    report.etcd_crash = service.event
+                if name == "etcd":
+                    report.etcd_service = service
         if report.observed.is_voting and not report.is_ready:
             report.may_lack_images = may_lack_kubernetes_images(machine)
             with suppress(TalosError):

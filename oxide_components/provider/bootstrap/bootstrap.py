@@ -9,7 +9,7 @@ the first. Two rules prevent that:
    restore a snapshot.
 2. `_bootstrap_once` proceeds only if every control plane confirms that it has no etcd data.
 
-`_retry_failed_bootstrap` repeats a bootstrap that Talos has accepted but not carried out.
+`_retry_failed_bootstrap` repeats a bootstrap that Talos before 1.15 has accepted, but given up.
 """
 
 import time
@@ -33,16 +33,13 @@ from oxide_components.errors import OxideError
 from oxide_components.settings.etcd_snapshots import is_copied
 lazy from oxide_components.clients.talos import etcd
 lazy from oxide_components.clients.talos.blocked_address import blocked_reason
-lazy from oxide_components.clients.talos.bootstrap import (
-    StillBootingError,
-    bootstrap_etcd,
-    has_rejected_snapshot,
-)
-lazy from oxide_components.clients.talos.node_api import TalosNode, is_refused
+lazy from oxide_components.clients.talos.bootstrap import StillBootingError, bootstrap_etcd
+lazy from oxide_components.clients.talos.node_api import TalosNode, etcd_query, is_refused
 lazy from oxide_components.clients.talos.talosctl import Talosctl, TalosError
 lazy from oxide_components.cluster.bootstrap import refusals
 lazy from oxide_components.cluster.bootstrap.restore_label import label_restore
 lazy from oxide_components.cluster.bootstrap.restore_request import (
+    ANOTHER_SNAPSHOT,
     has_begun,
     record_beginning,
     used_notice,
@@ -76,11 +73,6 @@ _MAYBE_NOT_BOOTED = (
     ". If a server's console at Hetzner shows that Talos still does not boot, set a different "
     "controlPlaneServerType and run `pulumi up` again. If a patch or the image is the cause, "
     f"{DESTROY}. Create it again with the corrected settings"
-)
-
-_SEE_ETCD = (
-    'For details, run `eval "$(oxide access)"` and `talosctl -n {address} service etcd`. '
-    "Fix the cause, and run `pulumi up` again"
 )
 
 _CLEAN_UP = "backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`"
@@ -288,15 +280,22 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
     nodes = props.control_planes
     first = nodes[0]
     machine = TalosNode(talosctl, first.name, first.private_address, [first])
+
+    def no_etcd_reason() -> str | None:
+        # After a bootstrap, check only the first control plane. The others wait to join it.
+        reason = _no_member_reason(talosctl, nodes if data_holder else [first])
+        if reason and props.restore_from and not data_holder:
+            _stop_if_rejected(machine, props.restore_from)
+        return reason
+
     wait_for(
         "etcd",
         props.urn,
         ETCD_TIMEOUT,
-        # After a bootstrap, check only the first control plane. The others wait to join it.
-        reason=lambda: _no_member_reason(talosctl, nodes if data_holder else [first]),
+        reason=no_etcd_reason,
         revive=lambda: None if data_holder else _retry_failed_bootstrap(talosctl, machine, props),
         cause=lambda: _stop_if_blocked(machine, first),
-        fix=lambda: _SEE_ETCD.format(address=first.private_address),
+        fix=lambda: _etcd_advice(machine),
     )
     # Wait for the kubelet, which starts the API server that the rest of the run needs.
     wait_for(
@@ -318,10 +317,31 @@ def _wait_for_startup(talosctl: Talosctl, props: BootstrapProps, data_holder: st
         )
 
 
+def _stop_if_rejected(machine: TalosNode, snapshot: str) -> None:
+    """End the wait for etcd if Talos cannot read the snapshot: it does not try again."""
+    with suppress(TalosError):
+        if (service := machine.service("etcd")).has_rejected_snapshot:
+            raise OxideError(
+                f"backup.restoreFrom: {machine.name} rejects the snapshot {snapshot}: "
+                f"{service.event}. To go on, {ANOTHER_SNAPSHOT}"
+            )
+
+
+def _etcd_advice(machine: TalosNode) -> str:
+    service = None
+    with suppress(TalosError):
+        service = machine.service("etcd")
+    query = f"talosctl -n {machine.address} {etcd_query(service)}"
+    return (
+        f'For details, run `eval "$(oxide access)"` and `{query}`. '
+        "Fix the cause, and run `pulumi up` again"
+    )
+
+
 def _retry_failed_bootstrap(talosctl: Talosctl, machine: TalosNode, props: BootstrapProps) -> None:
     """Repeat the bootstrap if Talos has given up starting etcd and no control plane has data."""
     service = machine.service("etcd")
-    if not service.is_given_up or has_rejected_snapshot(service):
+    if not service.is_given_up or service.has_rejected_snapshot:
         return
     if not any(etcd.has_data(talosctl, node) for node in props.control_planes):
         log_warning(props.urn, f"{machine.name}: bootstrapping etcd again: {service.event}")

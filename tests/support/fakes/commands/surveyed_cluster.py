@@ -296,6 +296,7 @@ class SurveyedCluster:
             "containers": output(*machine.get("containers", [_API_SERVER])),
             "get machinestatus": resources({"spec": {"stage": machine.get("stage", "running")}}),
             "get volumestatus": resources(*machine.get("volumes", ())),
+            "version": output("Server:", f"Tag: {machine['version']}"),
             "get version": resources({"spec": {"version": machine["version"]}}),
             "get machineconfig": resources({"spec": machine["config"]}),
         }

@@ -62,6 +62,23 @@ def test_a_stuck_learner_is_no_lost_quorum_and_must_not_reboot(demo: SurveyedClu
     assert "joins by itself once demo-cp-2 votes" in findings["demo-cp-3"]
 
 
+def test_a_stuck_learner_of_talos_1_15_is_rebooted_first(demo: SurveyedCluster) -> None:
+    demo.machine("demo-cp-2").update(status={"LEARNER": "true"}, version="v1.15.1")
+
+    assert "run `talosctl -n 10.0.0.12 reboot`: it then joins" in demo.findings()["demo-cp-2"]
+
+
+@pytest.mark.parametrize(("version", "needs_reboot"), [("v1.14.8", True), ("v1.15.1", False)])
+def test_a_failed_pull_needs_a_reboot_only_before_talos_1_15(
+    demo: SurveyedCluster, version: str, needs_reboot: bool
+) -> None:
+    demo.machine("demo-cp-2").update(etcd="Failed to run pre stage: no image", version=version)
+
+    finding = demo.findings()["demo-cp-2"]
+    assert "no image" in finding
+    assert ("reboot`" in finding) == needs_reboot
+
+
 @pytest.mark.slow
 def test_a_hanging_member_does_not_make_the_others_time_out(
     demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch

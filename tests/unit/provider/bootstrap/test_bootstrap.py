@@ -155,6 +155,7 @@ def _answers(has_data: dict[int, bool | None], bootstrap_response: str = "done")
         answers |= {
             f"{node} list /var/lib/etcd": "NODE   NAME\n.\nmember" if data else "NODE   NAME\n.",
             f"{node} get machinestatus": "spec:\n    stage: booting",
+            f"{node} version": "Server: Tag: v1.14.9",
             f"{node} bootstrap": bootstrap_response,
             f"{node} etcd members": "member" if data else "error: no etcd",
             f"{node} etcd status": f"NODE        LEADER    LEARNER   ERRORS\n{node}   12ab      false     ",
@@ -512,6 +513,65 @@ def test_a_cluster_without_data_starts_from_the_snapshot(
         "etcd was restored from ./etcd.db; backup.restoreFrom is no longer needed: `pulumi config rm --path backup.restoreFrom`. "
         "Before you refresh the stack, run `oxide reconnect --after-restore` (docs/restore.md#after-a-restore)"
     ]
+
+
+ON_1_15 = {"10.0.0.11 version": "Server: Tag: v1.15.1"}
+UNREGISTERED = ON_1_15 | {
+    "10.0.0.11 service etcd": 'error: service "etcd" is not registered on any nodes',
+    "10.0.0.11 get etcdbootstraprequest -o yaml": "metadata: {finalizers: [etcd.Controller]}",
+}
+UNREADABLE = "error recovering from the snapshot: expected sha256 [1], got [2]"
+REJECTED = UNREGISTERED | {
+    "10.0.0.11 get etcdmembershipstatus -o yaml": (
+        "spec: {phase: joining, error: "
+        f"'failed to recover etcd from the snapshot: {UNREADABLE}; no endpoints'}}"
+    )
+}
+
+
+@pytest.mark.parametrize(
+    "answers",
+    [REJECTED, {"10.0.0.11 service etcd": service_text(f"Failed to run pre stage: {UNREADABLE}")}],
+    ids=["1.15", "1.14"],
+)
+def test_a_rejected_snapshot_ends_the_restore_at_once(
+    talos: FakeTalos, long_timeouts: None, answers: dict[str, str]
+) -> None:
+    talos.answer(_answers(EMPTY) | answers, pulls_that_fail=9)
+
+    with pytest.raises(OxideError, match=r"rejects the snapshot ./etcd.db: .*got .*\. To go on"):
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+    assert talos.calls("members") == ["10.0.0.11 etcd members"]
+
+
+def test_the_rejection_of_an_earlier_snapshot_does_not_end_a_restore(talos: FakeTalos) -> None:
+    pending = {"10.0.0.11 get etcdbootstraprequest -o yaml": "metadata: {id: bootstrap}"}
+    talos.answer(_answers(EMPTY) | REJECTED | pending, pulls_that_fail=9)
+
+    with pytest.raises(OxideError, match=r"etcd after 0 s.*\(bootstrapping\)"):
+        DictLifeCycle(BootstrapLifeCycle()).update("demo", _props(), _restoring())
+
+
+def test_an_etcd_that_is_no_service_yet_is_explained_by_its_membership(talos: FakeTalos) -> None:
+    status = {"10.0.0.11 get etcdmembershipstatus -o yaml": "spec: {phase: preparing}"}
+    talos.answer(_answers(EMPTY) | UNREGISTERED | status, pulls_that_fail=9)
+
+    with pytest.raises(OxideError, match=r"\(preparing\).*10.0.0.11 get etcdmembershipstatus`"):
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
+
+
+def test_the_bootstrap_is_not_repeated_while_talos_retries_the_pull(
+    talos: FakeTalos, long_timeouts: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(bootstrap, "ETCD_TIMEOUT", 0.0)
+    failed_etcd = {"10.0.0.11 service etcd": service_text(NO_IMAGE)}
+    talos.answer(_answers(EMPTY) | ON_1_15 | failed_etcd, pulls_that_fail=9)
+
+    with pytest.raises(OxideError, match="failed to pull image"):
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == ["10.0.0.11 bootstrap"]
 
 
 def test_a_restore_waits_for_a_control_plane_that_is_being_wiped(talos: FakeTalos) -> None:
