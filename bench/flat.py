@@ -208,7 +208,7 @@ primary_ips = [
     for index, name in enumerate(control_planes, start=1)
 ]
 images = hcloud.get_images_output(
-    with_selector="os=talos",
+    with_selector=f"os=talos,version={cluster_config.talos_version or DEFAULT_TALOS_VERSION}",
     with_architectures=["x86"],
     with_statuses=["available"],
     most_recent=True,

@@ -14,7 +14,7 @@ from lab.instance import Lab
 from oxide_components.common.facts import versions
 from tests.lab.helpers import node_events
 from tests.lab.helpers.released_state import remove_declared_defaults, use_release
-from tests.lab.helpers.stacks import Stack, make_stack
+from tests.lab.helpers.stacks import PREVIOUS_TALOS, Stack, make_stack
 
 CLUSTER = "bench"
 """The name of every cluster, so that name lengths do not affect the comparison."""
@@ -24,13 +24,13 @@ _CONTROL_PLANES = 3
 _REPEATS = 5
 """Single runs of an `up` without changes differ by a tenth or more."""
 _VERSIONS = {
-    "talosVersion": versions.DEFAULT_TALOS_VERSION,
+    "talosVersion": PREVIOUS_TALOS,
     "kubernetesVersion": versions.DEFAULT_KUBERNETES_VERSION,
     "cilium__version": versions.DEFAULT_CILIUM_VERSION,
 }
 """
-The same versions for every program. The lab's snapshot has the checkout's default Talos, so a
-release with another default would reinstall and reboot every node.
+The same versions for every program. The last release does not know the default Talos, and without
+a snapshot of its version it would reinstall and reboot every node.
 """
 _IGNORED_TYPES = ("pulumi:", "oxide:", "talos:machine/bootstrap:")
 """Types that are not compared: Pulumi's and Oxide's own, and the call that Oxide makes itself."""

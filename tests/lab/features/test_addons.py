@@ -77,7 +77,7 @@ def new_cluster(new_stack: Callable[..., Stack]) -> Callable[..., Stack]:
     """Creates clusters with add-ons."""
 
     def new(name: str, *names: str) -> Stack:
-        stack = new_stack(name, controlPlanes="1", workers="1", talosVersion="v1.14.6")
+        stack = new_stack(name, controlPlanes="1", workers="1", talosVersion="v1.15.0")
         enable_addons(stack, *names)
         stack.up()
         return stack

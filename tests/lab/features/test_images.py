@@ -24,7 +24,7 @@ from tests.support.soak import only_in_soak
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("image", controlPlanes="1", workers="0", talosVersion="v1.14.7")
+    stack = new_stack("image", controlPlanes="1", workers="0", talosVersion="v1.15.0")
     stack.unset("talos.image")
     return stack
 
@@ -54,12 +54,12 @@ def _builder_resources(stack: Stack) -> list[str]:
 
 
 def test_an_image_that_is_unavailable_is_one_error_and_leaves_no_server(stack: Stack) -> None:
-    stack.set("talosVersion", "v1.14.99")
+    stack.set("talosVersion", "v1.15.99")
     run = stack.run("up", "--yes", "--skip-preview")
-    stack.set("talosVersion", "v1.14.7")
+    stack.set("talosVersion", "v1.15.0")
 
     assert run.code != 0
-    assert "v1.14.99/hcloud-amd64.raw.xz and writing it to a disk failed (curl: (22)" in run.text
+    assert "v1.15.99/hcloud-amd64.raw.xz and writing it to a disk failed (curl: (22)" in run.text
     assert TRACEBACK not in run.text
     assert (_builder_resources(stack), _snapshots(stack)) == ([], {})
 
@@ -84,7 +84,7 @@ def test_a_killed_run_is_finished_by_the_next_one(stack: Stack) -> None:
 
     assert _builder_resources(stack) == []
     ((image_id, version),) = _snapshots(stack).items()
-    assert version == "v1.14.7"
+    assert version == "v1.15.0"
     server = stack.cloud.servers.get_by_name("image-cp-1")
     assert server is not None
     assert server.image is not None
@@ -127,18 +127,18 @@ def test_another_version_an_extension_and_another_architecture_get_their_own_ima
 ) -> None:
     images = _snapshots(stack)
     servers = _servers(stack)
-    stack.set("talosVersion", "v1.14.8")
+    stack.set("talosVersion", "v1.15.1")
     stack.set("talos.extensions[0]", GUEST_AGENT)
     stack.set("workers", "1")
     stack.set("workerServerType", "cax11")
     stack.up()
 
-    assert sorted(_snapshots(stack).values()) == ["v1.14.8", "v1.14.8"]
+    assert sorted(_snapshots(stack).values()) == ["v1.15.1", "v1.15.1"]
     assert _snapshots(stack).keys().isdisjoint(images)
     # The existing node is upgraded in place.
     assert len(servers & _servers(stack)) == 1
     running = {node["status"]["nodeInfo"]["osImage"] for node in stack.nodes().values()}
-    assert running == {"Talos (v1.14.8)"}
+    assert running == {"Talos (v1.15.1)"}
     assert set(schematics(stack).values()) == {GUEST_AGENT_SCHEMATIC}
     assert stack.ready_nodes() == ["image-cp-1", "image-worker-1"]
     assert stack.up().changes == {}
@@ -147,13 +147,13 @@ def test_another_version_an_extension_and_another_architecture_get_their_own_ima
 def test_an_upgrade_removes_a_removed_extension_and_keeps_that_of_an_own_image(
     stack: Stack,
 ) -> None:
-    stack.set_all({"talos.image": copied_image(stack), "talosVersion": "v1.14.9", "workers": 0})
+    stack.set_all({"talos.image": copied_image(stack), "talosVersion": "v1.15.2", "workers": 0})
     stack.unset("talos.extensions")
     # The new server boots from the older Talos of the image, and is then upgraded.
     add_joined_pool(stack)
     stack.up()
 
-    assert set(running_versions(stack).values()) == {"v1.14.9"}
+    assert set(running_versions(stack).values()) == {"v1.15.2"}
     assert schematics(stack) == {
         "image-cp-1": EMPTY_SCHEMATIC,
         "image-batch-1": GUEST_AGENT_SCHEMATIC,

@@ -7,7 +7,7 @@ from random import Random
 
 MOST_WORKERS = 4
 SERVER_TYPES = ("cx33", "cx43")
-TALOS_VERSIONS = ("v1.14.7", "v1.14.8", "v1.14.9")
+TALOS_VERSIONS = ("v1.15.0", "v1.15.1", "v1.15.2")
 KUBERNETES_VERSIONS = ("1.35.4", "1.36.8")
 EXTENSIONS = ("siderolabs/iscsi-tools", "siderolabs/qemu-guest-agent")
 TAINTS = ("example.com/kind=a:NoSchedule", "example.com/kind=b:NoExecute")

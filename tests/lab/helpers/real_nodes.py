@@ -13,7 +13,7 @@ import pytest
 from lab import paths
 from lab.instance import Lab, running
 from lab.kernel import has_wireguard
-from lab.tools.real_nodes import missing
+from lab.tools.real_nodes import TALOS_VERSION, missing
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.stacks import Stack, make_stack
 from tests.support.fakes.servers.vault import vault
@@ -83,11 +83,11 @@ def cgroups(state: Path) -> list[Path]:
 
 def make_real_stack(lab: Lab, project: Path, **settings: object) -> Stack:
     """A cluster that is up: one control plane and one worker unless the settings say otherwise."""
-    numbers = {"controlPlanes": "1", "workers": "1"}
+    defaults = {"controlPlanes": "1", "workers": "1", "talosVersion": TALOS_VERSION}
     if not has_wireguard():
         settings = {"cilium.encryption": "none", **settings}
     stack = make_stack(
-        lab, project, "real", cilium__chart="./.lab/real/chart", **numbers | settings
+        lab, project, "real", cilium__chart="./.lab/real/chart", **defaults | settings
     )
     (stack.project / ".lab").symlink_to(paths.LAB)
     stack.up()

@@ -31,6 +31,12 @@ TRACEBACK = "Traceback (most recent call last)"
 WAIT_FOR_CLUSTER = re.compile(r"does not answer|unreachable|timed out|waiting for .*(API|etcd)")
 """What Oxide and the Kubernetes provider print if they have asked a silent cluster."""
 
+PREVIOUS_TALOS = "v1.14.9"
+"""A release of the minor version before the default. Talos 1.13 upgrades only to that minor."""
+
+PREVIOUS_IMAGE = f"os=talos,version={PREVIOUS_TALOS}"
+"""The lab's snapshot for clusters of older versions, and for released wheels."""
+
 SERVER = "hcloud:index/server:Server"
 NODE = "oxide:index:Node"
 
@@ -437,6 +443,7 @@ def make_stack(lab: Lab, project: Path, name: str, **settings: object) -> Stack:
         settings: Overrides for the minimal lab stack.
     """
     copy_program(project)
+    is_older = str(settings.get("talosVersion")).startswith(("v1.13.", "v1.14."))
     stack = Stack(lab, project, name)
     stack.create(
         {
@@ -445,7 +452,7 @@ def make_stack(lab: Lab, project: Path, name: str, **settings: object) -> Stack:
             "deletionProtection": "false",
             "cilium.chart": "./lab/charts/cilium",
             # Use the lab's prebuilt snapshots. test_images.py tests the ones that Oxide builds.
-            "talos.image": "os=talos",
+            "talos.image": PREVIOUS_IMAGE if is_older else "os=talos",
             **settings,
         }
     )

@@ -215,7 +215,7 @@ def test_a_node_is_refreshed_and_updated_without_credentials_in_its_state(
 
 def test_no_changed_setting_replaces_or_updates_a_server(stack: Stack) -> None:
     changes = {
-        "talosVersion": "v1.14.7",
+        "talosVersion": "v1.15.0",
         "kubernetesVersion": "1.36.7",
         "talos.patches.all": '[{"machine": {"sysctls": {"vm.max_map_count": "262144"}}}]',
         "controlPlaneServerType": "cx43",

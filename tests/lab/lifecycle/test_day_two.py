@@ -29,8 +29,8 @@ from tests.lab.helpers.upgrade_results import (
     running_versions,
 )
 
-OLD = "v1.14.7"
-NEW = "v1.14.8"
+OLD = "v1.15.0"
+NEW = "v1.15.1"
 CONTROL_PLANES = ["day-cp-1", "day-cp-2", "day-cp-3"]
 WORKERS = ["day-worker-1", "day-worker-2"]
 NODES = [*CONTROL_PLANES, *WORKERS]

@@ -65,7 +65,7 @@ def test_preview_checks_still_run_with_new_control_planes_and_credentials(
 ) -> None:
     """Resources that the run has yet to create must not disable the preview's checks."""
     preview = ("preview", "--replace", "**Kubeconfig::cluster-cp-kubeconfig")
-    changes = {"controlPlanes": "5", "talosVersion": "v1.14.7", "podCidr": "10.8.0.0/16"}
+    changes = {"controlPlanes": "5", "talosVersion": "v1.15.0", "podCidr": "10.8.0.0/16"}
     for key, value in changes.items():
         stack.set(key, value)
     refused = stack.run(*preview)
@@ -79,7 +79,7 @@ def test_preview_checks_still_run_with_new_control_planes_and_credentials(
     for name in NODES:
         diagnostics = diagnostics_of(announced, "Node", stack.resource_of(name))
         assert diagnostics.startswith(
-            f"Talos {DEFAULT_TALOS_VERSION} -> v1.14.7; StaticHostConfig/10.0.0.14"
+            f"Talos {DEFAULT_TALOS_VERSION} -> v1.15.0; StaticHostConfig/10.0.0.14"
         )
         assert diagnostics.endswith("(drained and rebooted)")
 

@@ -10,8 +10,8 @@ import re
 import pytest
 
 from lab.instance import Lab
+from lab.tools.real_nodes import TALOS_VERSION
 from oxide_components.cluster.addons.metadata_policy import METADATA_ADDRESS, metadata_rules
-from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers.documented_restore import (
     age_snapshot,
     restore_commands,
@@ -79,7 +79,7 @@ def test_all_nodes_run_the_real_talos(stack: Stack) -> None:
     assert stack.consistent_nodes() == ["real-cp-1", "real-worker-1"]
     for node in stack.nodes().values():
         node_info = node["status"]["nodeInfo"]
-        assert node_info["osImage"] == f"Talos ({DEFAULT_TALOS_VERSION})"
+        assert node_info["osImage"] == f"Talos ({TALOS_VERSION})"
         assert node_info["containerRuntimeVersion"].startswith("containerd://")
     assert "RUNNING" in stack.talosctl("-n", "10.0.0.11", "containers", "--namespace", "cri")
 

@@ -21,7 +21,7 @@ REPLICAS = 2
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
     """A user's cluster, with a PDB that blocks the eviction of every application pod."""
-    stack = new_stack("real", controlPlanes="1", workers="2", talosVersion="v1.14.7")
+    stack = new_stack("real", controlPlanes="1", workers="2", talosVersion="v1.15.0")
     # New servers run the Talos version of their image.
     stack.unset("talos.image")
     stack.up()
@@ -36,7 +36,7 @@ def test_the_rehearsal_names_the_pod_that_blocks_the_drain(stack: Stack, kind: s
     objects.write_text(stack.kubectl("get", "deployments,poddisruptionbudgets", "-A", "-o", "yaml"))
     # Real containers need a moment to end.
     stack.set("rollout.drainTimeout", 5 if kind == "emulated" else 30)
-    stack.set("talosVersion", "v1.14.8")
+    stack.set("talosVersion", "v1.15.1")
     before = node_events.last_order(stack.lab)
     command = [sys.executable, "-m", "lab", "rehearse", stack.project, "--objects", objects]
     # A rehearsal needs none of the stack's secrets.

@@ -16,7 +16,6 @@ import pytest
 from lab.instance import Lab
 from oxide_components.common.facts.firewall_rules import OPEN_FIREWALL
 from oxide_components.common.facts.naming import ENCRYPTION_SECRET
-from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers.addons import database, deploy_web, enable_addons, objects, save_passphrase
 from tests.lab.helpers.documented_restore import SNAPSHOT, take_snapshot
 from tests.lab.helpers.node_events import last_order, of_stack
@@ -29,7 +28,7 @@ from tests.lab.helpers.released_state import (
     use_release,
 )
 from tests.lab.helpers.request_counts import requests_without_changes
-from tests.lab.helpers.stacks import Stack
+from tests.lab.helpers.stacks import PREVIOUS_IMAGE, PREVIOUS_TALOS, Stack
 from tests.lab.helpers.upgrade_results import running_versions
 from tests.support.released import LAST, VERSIONS, by_number
 from tests.support.soak import SOAK, only_in_soak
@@ -122,7 +121,7 @@ def test_a_cluster_from_before_the_safe_defaults_keeps_its_classes_even_in_a_new
     new_stack: Callable[..., Stack], version: str, is_encrypted: bool
 ) -> None:
     suffix = f"{version.split('.')[1]}-{int(is_encrypted)}"
-    old = new_stack(f"plain-{suffix}", controlPlanes=1, workers=1)
+    old = new_stack(f"plain-{suffix}", controlPlanes=1, workers=1, talos__image=PREVIOUS_IMAGE)
     use_release(old.project, version)
     enable_addons(old, "cloudController", "csi")
     if not is_encrypted:
@@ -181,7 +180,7 @@ def test_an_update_without_changes_sends_no_more_requests_than_with_the_last_rel
     new_stack: Callable[..., Stack],
 ) -> None:
     """The cluster has no add-ons, because the cloud controller sends requests too."""
-    stack = new_stack("counted", controlPlanes=1, workers=2)
+    stack = new_stack("counted", controlPlanes=1, workers=2, talos__image=PREVIOUS_IMAGE)
     use_release(stack.project)
     stack.up()
     before = requests_without_changes(stack)
@@ -203,7 +202,7 @@ def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
     """
     stack = released_stack(lab, tmp_path, WITH_OLD_FLAG[-1], "half-way")
     file = stack.project / "cluster.json"
-    newer = {"talos_version": DEFAULT_TALOS_VERSION}
+    newer = {"talos_version": PREVIOUS_TALOS}
     arguments = {**json.loads(file.read_text()), **newer}
     file.write_text(json.dumps(arguments))
     before = last_order(lab)
@@ -225,4 +224,4 @@ def test_a_pause_repairs_the_controller_manager_that_an_upgrade_has_stopped(
 
     file.write_text(json.dumps(arguments))
     stack.up()
-    assert set(running_versions(stack).values()) == {DEFAULT_TALOS_VERSION}
+    assert set(running_versions(stack).values()) == {PREVIOUS_TALOS}

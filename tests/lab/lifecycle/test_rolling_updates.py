@@ -253,7 +253,7 @@ def test_a_dead_node_that_is_skipped_does_not_hold_up_the_others(stack: Stack) -
 def test_type_and_talos_change_with_one_drain_and_one_restart_of_each_node(stack: Stack) -> None:
     ids = {server.name: server.id for server in stack.cloud.servers.get_all()}
     stack.set("workerPools[0].serverType", "cpx32")
-    stack.set("talosVersion", "v1.14.7")
+    stack.set("talosVersion", "v1.15.0")
     planned = run_shell(stack.lab, stack.project, "bin/oxide plan").stdout
     assert f"Nodes: {len(NODES)} drained and rebooted" in planned
     before = node_events.last_order(stack.lab)

@@ -19,7 +19,6 @@ from lab.api import clear_faults, plan_fault
 from oxide_components.common.facts.versions import (
     DEFAULT_CILIUM_VERSION,
     DEFAULT_KUBERNETES_VERSION,
-    DEFAULT_TALOS_VERSION,
 )
 from tests.lab.helpers import node_events
 from tests.lab.helpers.availability import SPARE_POOL, monitor_availability, run_application
@@ -31,7 +30,7 @@ from tests.lab.helpers.inline_manifests import (
     manifest_patch,
     remove_namespace_patch,
 )
-from tests.lab.helpers.stacks import NODE, TRACEBACK, Run, Stack
+from tests.lab.helpers.stacks import NODE, PREVIOUS_TALOS, TRACEBACK, Run, Stack
 from tests.lab.helpers.upgrade_results import (
     assert_one_at_a_time,
     cordoned,
@@ -62,11 +61,9 @@ NODES = sorted([CANARY, FIRST, SECOND, *REST])
 OLD_TALOS = "v1.13.9"
 OLD_KUBERNETES = "1.35.4"
 OLD_CILIUM = "1.19.6"
-TALOS_UPGRADE = f"Talos {OLD_TALOS} -> {DEFAULT_TALOS_VERSION}"
+TALOS_UPGRADE = f"Talos {OLD_TALOS} -> {PREVIOUS_TALOS}"
 KUBERNETES_UPGRADE = f"Kubernetes {OLD_KUBERNETES} -> {DEFAULT_KUBERNETES_VERSION}"
-STOPPED = dict.fromkeys([CANARY, FIRST], DEFAULT_TALOS_VERSION) | dict.fromkeys(
-    [SECOND, *REST], OLD_TALOS
-)
+STOPPED = dict.fromkeys([CANARY, FIRST], PREVIOUS_TALOS) | dict.fromkeys([SECOND, *REST], OLD_TALOS)
 """The node versions after the upgrade has stopped at the second control plane."""
 
 PASSWORD = "only-in-the-manifest"
@@ -155,7 +152,7 @@ def test_a_kubernetes_downgrade_is_rejected_in_the_preview(stack: Stack) -> None
 
 
 def test_a_pause_defers_the_talos_and_kubernetes_upgrades(stack: Stack) -> None:
-    stack.set("talosVersion", DEFAULT_TALOS_VERSION)
+    stack.set("talosVersion", PREVIOUS_TALOS)
     stack.set("kubernetesVersion", DEFAULT_KUBERNETES_VERSION)
     stack.set("cilium.version", DEFAULT_CILIUM_VERSION)
     stack.set("rollout.pause", "true")
@@ -202,7 +199,7 @@ def test_only_canaries_are_upgraded(stack: Stack) -> None:
     assert (
         recorded_versions(stack)
         == running_versions(stack)
-        == {**dict.fromkeys(NODES, OLD_TALOS), CANARY: DEFAULT_TALOS_VERSION}
+        == {**dict.fromkeys(NODES, OLD_TALOS), CANARY: PREVIOUS_TALOS}
     )
     assert cordoned(stack) == []
 
@@ -228,7 +225,7 @@ def test_no_control_plane_is_touched_without_a_snapshot_in_the_bucket(
     assert touched(stack, before) == set()
     assert recorded_versions(stack) == {
         **dict.fromkeys(NODES, OLD_TALOS),
-        CANARY: DEFAULT_TALOS_VERSION,
+        CANARY: PREVIOUS_TALOS,
     }
 
 
@@ -256,7 +253,7 @@ def test_a_node_that_rolls_back_its_upgrade_stays_in_service(stack: Stack) -> No
     before = node_events.last_order(stack.lab)
     run = _failed_up(stack)
 
-    back = f"did not boot Talos {DEFAULT_TALOS_VERSION} and has rolled back to {OLD_TALOS}"
+    back = f"did not boot Talos {PREVIOUS_TALOS} and has rolled back to {OLD_TALOS}"
     assert f"{SECOND} {back}" in run.text
     assert rebooted(stack, before) == [SECOND]
     assert touched(stack, before) == {SECOND}
@@ -328,9 +325,7 @@ def test_a_resumed_run_upgrades_talos_then_kubernetes_within_the_pdb(
     first = next(e.order for e in events if e.kind == "static-pod" and "restarts" in e.detail)
     assert last < first
     assert (
-        recorded_versions(stack)
-        == running_versions(stack)
-        == dict.fromkeys(NODES, DEFAULT_TALOS_VERSION)
+        recorded_versions(stack) == running_versions(stack) == dict.fromkeys(NODES, PREVIOUS_TALOS)
     )
     assert _kubelets(stack) == {f"v{DEFAULT_KUBERNETES_VERSION}"}
     # An upgrade recreates no CA.
@@ -387,7 +382,7 @@ def test_a_talos_minor_downgrade_keeps_every_etcd_member(stack: Stack) -> None:
 
     assert_one_at_a_time(stack, control_planes, before)
     assert running_versions(stack) == {
-        **dict.fromkeys(NODES, DEFAULT_TALOS_VERSION),
+        **dict.fromkeys(NODES, PREVIOUS_TALOS),
         **dict.fromkeys(control_planes, OLD_TALOS),
     }
     assert stack.ready_nodes() == NODES

@@ -28,7 +28,7 @@ WORKERS = [f"composed-worker-{index}" for index in (1, 2, 3)]
 NODES = [*CONTROL_PLANES, *WORKERS]
 PATCH = {"machine": {"nodeLabels": {"example.com/patched": "true"}}}
 BEFORE_UPGRADE = {
-    "talosVersion": "v1.14.7",
+    "talosVersion": "v1.15.0",
     "kubernetesVersion": "1.35.4",
     "patches[0]": json.dumps(document("KubeletConfig", image=OLD_KUBELET)),
 }

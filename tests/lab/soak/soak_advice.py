@@ -22,14 +22,17 @@ from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.restore_reader import Reader
 from tests.lab.helpers.sites import QUICK_CHECKS, await_sites, delete_sites, deploy_sites
-from tests.lab.helpers.stacks import Stack
+from tests.lab.helpers.stacks import PREVIOUS_TALOS, Stack
 
 WORKER = "advised-worker-1"
 
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("advised", controlPlanes=1, workers=1, workerServerType="cx43")
+    # soak_etcd_controllers.py has the learner of Talos 1.15.
+    stack = new_stack(
+        "advised", controlPlanes=1, workers=1, workerServerType="cx43", talosVersion=PREVIOUS_TALOS
+    )
     enable_addons(stack, "cloudController")
     return stack
 
@@ -143,7 +146,13 @@ def test_a_renamed_stack_keeps_its_cluster(stack: Stack) -> None:
 def test_a_new_version_is_rejected_until_the_first_has_started(
     new_stack: Callable[..., Stack],
 ) -> None:
-    stack = new_stack("unstarted", controlPlanes=1, workers=0, deletionProtection=True)
+    stack = new_stack(
+        "unstarted",
+        talosVersion=PREVIOUS_TALOS,
+        controlPlanes=1,
+        workers=0,
+        deletionProtection=True,
+    )
     # The lab starts an API server even without a kubelet.
     broken = {"cluster": {"apiServer": {"extraArgs": {"no-such-flag": "1"}}}}
     stack.set("talos.patches.controlPlanes", [broken])

@@ -33,7 +33,7 @@ from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.released_state import use_checkout, use_release
 from tests.lab.helpers.rotation import GENERATION_SETTING, refresh_credentials
-from tests.lab.helpers.stacks import run_shell
+from tests.lab.helpers.stacks import PREVIOUS_IMAGE, run_shell
 from tests.support import ROOT
 
 pytestmark = pytest.mark.xdist_group("applications")
@@ -117,7 +117,7 @@ def stack(request, new_stack):
 @pytest.fixture(scope="module")
 def single(new_stack):
     """A single node from 0.10.0, whose options have adopted the Namespace."""
-    stack = new_stack("single", controlPlanes=1, workers=0, **CSI)
+    stack = new_stack("single", controlPlanes=1, workers=0, talos__image=PREVIOUS_IMAGE, **CSI)
     use_release(stack.project, "0.10.0")
     stack.up()
     stack.kubectl("create", "namespace", "shop")

@@ -76,7 +76,7 @@ def test_a_scale_down_succeeds_with_warnings(stack: AgedStack) -> None:
 
 def test_the_advice_of_diagnose_lets_the_cluster_grow_and_upgrade(stack: AgedStack) -> None:
     advice = stack.advice()
-    assert "Talos 1.14 has community support only until" in advice
+    assert "Talos 1.15 has community support only until" in advice
     (fallback,) = re.findall(r"add (\w+) to fallbackServerTypes", advice)
     (successor,) = re.findall(r"set the pool's serverType to (\w+)", advice)
     (version,) = re.findall(r"config set .*kubernetesVersion (\S+)`", advice)

@@ -13,7 +13,7 @@ from tests.lab.helpers.stacks import SERVER, TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import running_versions, touched
 from tests.support.recipes import code
 
-OLD_TALOS = "v1.14.7"
+OLD_TALOS = "v1.15.0"
 VERSION = 'talos_version=config.get("talosVersion")'
 COMPONENTS = {"oxide:index:Network", "oxide:index:Image"}
 

@@ -9,7 +9,7 @@ from tests.lab.helpers import node_events
 from tests.lab.helpers.stacks import TRACEBACK, Stack, run_shell
 from tests.lab.helpers.upgrade_results import cordoned, running_versions
 
-OLD = "v1.14.7"
+OLD = "v1.15.0"
 HANGING = ["hung-cp-1", "hung-worker-1"]
 
 

@@ -15,9 +15,8 @@ from itertools import groupby, pairwise
 import pytest
 
 from lab.api import plan_fault
-from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers import node_events
-from tests.lab.helpers.stacks import TRACEBACK, Stack
+from tests.lab.helpers.stacks import PREVIOUS_TALOS, TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import (
     cordoned,
     recorded_versions,
@@ -25,7 +24,7 @@ from tests.lab.helpers.upgrade_results import (
     unfinished,
 )
 
-VERSIONS = (DEFAULT_TALOS_VERSION, "v1.13.13")
+VERSIONS = (PREVIOUS_TALOS, "v1.13.13")
 POOLS = {
     pool: [f"cut-{pool}-{index + 1}" for index in range(size)]
     for pool, size in {"cp": 3, "worker": 2}.items()
@@ -71,7 +70,11 @@ def stack(new_stack: Callable[..., Stack]) -> Stack:
     """Some control planes and workers."""
     control_planes, workers = (str(len(nodes)) for nodes in POOLS.values())
     stack = new_stack(
-        "cut", controlPlanes=control_planes, workers=workers, rollout__nodeTimeout="300"
+        "cut",
+        talosVersion=PREVIOUS_TALOS,
+        controlPlanes=control_planes,
+        workers=workers,
+        rollout__nodeTimeout="300",
     )
     # Talos 1.13 cannot read these defaults.
     stack.set_all({"talos.workloadIsolation": False, "talos.filesystemTrim": False})

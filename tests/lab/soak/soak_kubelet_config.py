@@ -6,6 +6,7 @@ from tests.lab.helpers import node_events
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.released_state import use_checkout, use_release
 from tests.lab.helpers.rollouts import failed_up, temporary_settings
+from tests.lab.helpers.stacks import PREVIOUS_IMAGE
 
 KEY = "imageGcHighThresholdPercent"
 TYPO = {f"talos.patches.all[0].machine.kubelet.extraConfig.{KEY}": 70}
@@ -42,7 +43,7 @@ def test_the_update_and_its_retry_stop_at_the_first_node_and_the_revert_repairs_
 
 def test_a_failure_from_an_earlier_release_blocks_only_a_reboot(stack, new_stack):
     stack.discard()
-    old = new_stack("old-typo", controlPlanes=1, workers=0)
+    old = new_stack("old-typo", controlPlanes=1, workers=0, talos__image=PREVIOUS_IMAGE)
     use_release(old.project, "0.9.0")
     old.up()
     old.set_all(TYPO)

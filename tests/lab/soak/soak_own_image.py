@@ -29,7 +29,7 @@ NODES = ["own-batch-1", "own-cp-1", "own-worker-1"]
 
 @pytest.fixture(scope="module")
 def builder(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("builder", controlPlanes=1, workers=0, talosVersion="v1.14.3")
+    stack = new_stack("builder", controlPlanes=1, workers=0, talosVersion="v1.15.3")
     stack.unset("talos.image")
     stack.set("talos.extensions[0]", GUEST_AGENT)
     add_joined_pool(stack)
@@ -44,7 +44,7 @@ def image(builder: Stack) -> int:
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack], image: int) -> Stack:
-    stack = new_stack("own", controlPlanes=1, workers=1, talosVersion="v1.14.3", talos__image=image)
+    stack = new_stack("own", controlPlanes=1, workers=1, talosVersion="v1.15.3", talos__image=image)
     add_joined_pool(stack)
     stack.up()
     return stack
@@ -63,7 +63,7 @@ def test_removing_the_last_entry_removes_the_extension_from_all_pools(builder: S
     assert list(planned_changes(builder).values()) == ["without system extensions"] * 2
     builder.up()
 
-    _assert_runs(builder, "v1.14.3", EMPTY_SCHEMATIC)
+    _assert_runs(builder, "v1.15.3", EMPTY_SCHEMATIC)
 
 
 def test_a_joined_node_from_oxides_image_loses_a_removed_schematic(builder: Stack) -> None:
@@ -76,34 +76,34 @@ def test_a_joined_node_from_oxides_image_loses_a_removed_schematic(builder: Stac
     assert list(planned_changes(builder).values()) == ["without system extensions"] * 3
     builder.up()
 
-    _assert_runs(builder, "v1.14.3", EMPTY_SCHEMATIC)
+    _assert_runs(builder, "v1.15.3", EMPTY_SCHEMATIC)
     builder.destroy()
 
 
 def test_an_upgrade_keeps_the_extensions_in_all_pools(stack: Stack) -> None:
-    stack.set("talosVersion", "v1.14.4")
+    stack.set("talosVersion", "v1.15.4")
     start = node_events.last_order(stack.lab)
 
-    assert planned_changes(stack) == dict.fromkeys(NODES, "Talos v1.14.3 -> v1.14.4")
+    assert planned_changes(stack) == dict.fromkeys(NODES, "Talos v1.15.3 -> v1.15.4")
     stack.ok("up", "--yes")
 
     assert sorted(rebooted(stack, start)) == NODES
-    _assert_runs(stack, "v1.14.4")
+    _assert_runs(stack, "v1.15.4")
     stack.assert_healthy()
 
 
 def test_a_targeted_upgrade_keeps_them(stack: Stack) -> None:
-    stack.set("talosVersion", "v1.14.5")
+    stack.set("talosVersion", "v1.15.5")
 
     stack.ok("up", "--yes", "--target=**:ClusterIdentity::*", "--target=**oxide:index:Node::*")
 
-    assert set(running_versions(stack).values()) == {"v1.14.5"}
+    assert set(running_versions(stack).values()) == {"v1.15.5"}
     stack.up()
-    _assert_runs(stack, "v1.14.5")
+    _assert_runs(stack, "v1.15.5")
 
 
 def test_a_killed_upgrade_without_talos_image_keeps_them(stack: Stack) -> None:
-    stack.set("talosVersion", "v1.14.6")
+    stack.set("talosVersion", "v1.15.6")
     stack.unset("talos.image")
     start = node_events.last_order(stack.lab)
 
@@ -112,7 +112,7 @@ def test_a_killed_upgrade_without_talos_image_keeps_them(stack: Stack) -> None:
     run = stack.recover()
 
     assert run.code == 0, run.text
-    _assert_runs(stack, "v1.14.6")
+    _assert_runs(stack, "v1.15.6")
 
 
 def test_a_list_that_lacks_them_stops_until_the_printed_command_is_run(stack: Stack) -> None:
@@ -128,4 +128,4 @@ def test_a_list_that_lacks_them_stops_until_the_printed_command_is_run(stack: St
     (command,) = {*re.findall(r"`pulumi (config set [^`]+)`", run.text)}
     stack.ok(*shlex.split(command))
     stack.up()
-    _assert_runs(stack, "v1.14.6", re.findall(r"\w{64}", command)[0])
+    _assert_runs(stack, "v1.15.6", re.findall(r"\w{64}", command)[0])

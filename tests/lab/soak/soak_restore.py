@@ -10,7 +10,7 @@ import pytest
 
 from lab.api import plan_fault
 from oxide_components.commands.manual import look_up
-from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION, DEFAULT_TALOS_VERSION
+from oxide_components.common.facts.versions import DEFAULT_KUBERNETES_VERSION
 from tests.lab.helpers.addons import enable_addons, objects
 from tests.lab.helpers.cilium_agents import gateway_manifest
 from tests.lab.helpers.documented_restore import LOST, SNAPSHOT, WIPED, command_lines, take_snapshot
@@ -19,6 +19,7 @@ from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.node_lab import eventually
 from tests.lab.helpers.released_state import use_checkout, use_release
 from tests.lab.helpers.restore_reader import RECONNECTED, RESERVED, RESTORED, Reader
+from tests.lab.helpers.stacks import PREVIOUS_TALOS
 from tests.support import ROOT
 
 ENCRYPTED = "hcloud-volumes-encrypted"
@@ -531,7 +532,7 @@ def test_a_restore_that_rebooted_no_worker_is_finished_once_and_for_all(new_stac
     assert _rebooted(stack, start) == [first, second, third]
     _assert_nothing_to_reconnect(reader)
 
-    stack.set_all({"workers": 4, "talosVersion": DEFAULT_TALOS_VERSION})
+    stack.set_all({"workers": 4, "talosVersion": PREVIOUS_TALOS})
     stack.up()
     _assert_nothing_to_reconnect(reader)
     reader.run(f"bin/oxide replace {stack.name}-cp-1 --new-server --yes")

@@ -17,7 +17,7 @@ from oxide_components.common.facts.image_factory import schematic_id, schematic_
 from tests.lab.helpers import node_events
 from tests.lab.helpers.examples import CHARTS, install, virtualenv_with
 from tests.lab.helpers.packages import wheel_of_checkout
-from tests.lab.helpers.stacks import Stack, ready_rows, run_shell
+from tests.lab.helpers.stacks import PREVIOUS_IMAGE, Stack, ready_rows, run_shell
 from tests.support import ROOT
 from tests.support.documented_commands import commands_in
 from tests.support.released import WHEELS, standalone_steps
@@ -49,7 +49,7 @@ def old_stack(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> OldStack:
         project = shutil.copytree(program, tmp_path_factory.mktemp(name) / "parts")
         virtualenv_with(WHEELS[version], project / ".venv")
         stack = Stack(lab, project, name)
-        (image, *_) = stack.cloud.images.get_all(label_selector="os=talos,arch=amd64")
+        (image, *_) = stack.cloud.images.get_all(label_selector=f"{PREVIOUS_IMAGE},arch=amd64")
         schematic = schematic_id(schematic_of(()))
         values = {
             **shape,

@@ -39,7 +39,7 @@ def _environment() -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
-    stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.14.9")
+    stack = new_stack("shop", controlPlanes=3, workers=2, talosVersion="v1.15.1")
     stack.up()
     return stack
 
@@ -141,22 +141,22 @@ def test_expired_credentials_are_renewed_as_advised(stack: Stack) -> None:
 
 def test_status_reports_a_failed_upgrade_and_an_unfinished_removal(stack: Stack) -> None:
     plan_fault(stack.lab, {"kind": "image_not_found", "server": "shop-cp-2"})
-    stack.set_all({"talosVersion": "v1.14.10", "workers": 1})
+    stack.set_all({"talosVersion": "v1.15.2", "workers": 1})
     assert stack.run(*UP).code != 0
     text = _screen(stack, "failed-upgrade", 1)
 
-    assert "has Talos v1.14.9 instead of v1.14.10" in text
+    assert "has Talos v1.15.1 instead of v1.15.2" in text
     assert "shop-worker-2: was removed from the settings" in text
-    assert stack.outputs()["versions"]["talos"] == "v1.14.9"
+    assert stack.outputs()["versions"]["talos"] == "v1.15.1"
     clear_faults(stack.lab)
     stack.set("rollout.pause", True)
     stack.up()
-    assert stack.outputs()["versions"]["talos"] == "v1.14.9"
+    assert stack.outputs()["versions"]["talos"] == "v1.15.1"
     _screen(stack, "paused", 0)
 
     stack.unset("rollout.pause")
     stack.up()
-    assert stack.outputs()["versions"]["talos"] == "v1.14.10"
+    assert stack.outputs()["versions"]["talos"] == "v1.15.2"
     assert stack.up().changes == {}
     eventually("the cluster is healthy", lambda: stack.diagnose().returncode == 0)
 

@@ -13,7 +13,7 @@ import pytest
 
 from lab import api
 from tests.lab.helpers import node_events
-from tests.lab.helpers.stacks import TRACEBACK, Stack
+from tests.lab.helpers.stacks import PREVIOUS_TALOS, TRACEBACK, Stack
 from tests.lab.helpers.upgrade_results import cordoned, recorded_versions, running_versions
 
 NODE = "pulls-cp-2"
@@ -21,8 +21,8 @@ NODE = "pulls-cp-2"
 
 @pytest.fixture(scope="module")
 def stack(new_stack: Callable[..., Stack]) -> Stack:
-    """An undeployed stack with three control planes."""
-    return new_stack("pulls", controlPlanes="3", workers="0")
+    """An undeployed stack with three control planes, and a Talos that gives etcd up."""
+    return new_stack("pulls", controlPlanes="3", workers="0", talosVersion=PREVIOUS_TALOS)
 
 
 def test_services_are_restarted_after_a_failed_image_pull(stack: Stack) -> None:

@@ -6,7 +6,7 @@ from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.sites import WARNING, deploy_sites, no_failed_request
 
 POOL = {"workers": "0", "workerPools[0].name": "old", "workerPools[0].count": "2"}
-UPGRADE = {"talosVersion": "v1.14.7"}
+UPGRADE = {"talosVersion": "v1.15.2"}
 
 
 @pytest.fixture
@@ -14,7 +14,7 @@ def new_site(new_stack):
     stacks = []
 
     def create(name, settings, node):
-        stack = new_stack(name, **{"controlPlanes": "1", "talosVersion": "v1.14.6", **settings})
+        stack = new_stack(name, **{"controlPlanes": "1", "talosVersion": "v1.15.0", **settings})
         stacks.append(stack)
         enable_addons(stack, "cloudController")
         stack.up()

@@ -5,6 +5,7 @@ from tests.lab.helpers.availability import run_application
 from tests.lab.helpers.interrupted_runs import UP, kill_when
 from tests.lab.helpers.node_events import last_order, of_stack
 from tests.lab.helpers.released_state import use_checkout, use_release
+from tests.lab.helpers.stacks import PREVIOUS_IMAGE
 from tests.lab.helpers.upgrade_results import cordoned, running_versions, unfinished
 
 RELEASE = "0.4.0"
@@ -49,6 +50,7 @@ def test_a_killed_upgrade_is_finished(new_stack):
 
 def test_a_failed_scale_down_is_reverted_or_finished(new_stack):
     stack = new_stack("was-stuck", controlPlanes="1", workers="3", rollout__drainTimeout=4)
+    stack.set("talos.image", PREVIOUS_IMAGE)
     use_release(stack.project, RELEASE)
     stack.up()
     run_application(stack, replicas=4, budget=4)

@@ -8,7 +8,7 @@ from tests.lab.helpers.stacks import TRACEBACK, Stack
 
 GOOD = {"controlPlaneServerType": "cx33", "workerServerType": "cx33", "workers": 1}
 TYPE = {"controlPlaneServerType": "cx43", "workerServerType": "cx43"}
-VERSION = {"talosVersion": "v1.14.7"}
+VERSION = {"talosVersion": "v1.15.0"}
 PATCH = {"talos.patches.all[0]": "machine: {udev: {rules: ['# a rule']}}"}
 COUNT = {"workers": 0}
 DISRUPTIONS = ("reboot-begin", "upgrade-begin", "shutdown-begin", "reset-begin", "power-off")

@@ -259,7 +259,7 @@ def test_talos_accepts_the_patch_of_its_cilium_guide(stack: Stack) -> None:
 def test_a_rejection_by_a_newer_talosctl_names_both_versions(stack: Stack) -> None:
     rejection = stack.rejection(patches(ETCD) | {"talosVersion": "v1.13.13"})
 
-    assert "checked by talosctl v1.14" in rejection
+    assert "checked by talosctl v1.15" in rejection
     assert "use talosctl v1.13.13" in rejection
 
 

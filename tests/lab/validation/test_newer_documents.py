@@ -180,9 +180,9 @@ def test_an_unknown_kind_requires_a_talosctl_of_the_clusters_minor_version(
     # To Oxide, this kind now is one of a later Talos.
     monkeypatch.setattr(config_validation, "NEWER_KINDS", ())
     stack.up(patches(SEQUENCE[0]))
-    monkeypatch.setattr(Talosctl, "client_version", lambda _: "v1.15.0")
+    monkeypatch.setattr(Talosctl, "client_version", lambda _: "v1.16.0")
 
-    assert "; use talosctl v1.14" in stack.rejection(patches(SEQUENCE[2]))
+    assert "; use talosctl v1.15" in stack.rejection(patches(SEQUENCE[2]))
 
 
 @pytest.mark.parametrize("is_of_earlier_release", [False, True])
