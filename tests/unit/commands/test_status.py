@@ -384,7 +384,7 @@ def test_expired_credentials_are_the_only_finding(demo: SurveyedCluster) -> None
         (
             "v1.13.9",
             "1.36.8",
-            f"`pulumi config set talosVersion {DEFAULT_TALOS_VERSION}` and `pulumi up`",
+            "`pulumi config set talosVersion v1.14.9` and `pulumi up`",
         ),
         ("v1.13.0", "1.36.8", "`pulumi config set talosVersion v1.13.14`, then `pulumi"),
         ("v1.13.14", "1.31.9", "kubernetesVersion 1.32.13`, then"),
@@ -411,16 +411,36 @@ def test_an_unsupported_talos_gets_a_warning_and_a_possible_upgrade(
 def test_the_newest_talos_gets_a_warning_when_its_successor_is_overdue(
     demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    demo.identity["talos_version"] = DEFAULT_TALOS_VERSION
+    for name in NAMES:
+        demo.machine(name)["version"] = DEFAULT_TALOS_VERSION
     set_date(monkeypatch, date(2027, 3, 26))
     text = demo.run("status", "--timeout=20")[1]
-    assert "Kubernetes 1.36 until 2027-06-28, Talos 1.14 until its next minor release\n" in text
+    assert "Kubernetes 1.36 until 2027-06-28, Talos 1.15 until its next minor release\n" in text
     assert "warning" not in text
 
-    set_date(monkeypatch, date(2027, 3, 27))
-    warning = demo.findings()["support"]
-    assert "1.15, which was expected in Dec 2026 -> " in warning
+    set_date(monkeypatch, date(2027, 7, 20))
+    assert "Talos 1.15 has" not in str(demo.status()["findings"])
+
+    set_date(monkeypatch, date(2027, 7, 21))
+    finding = demo.status()["findings"][-1]
+    assert "1.16, which was expected in Apr 2027" in finding["problem"]
+    warning = finding["next_step"]
     assert "untestedVersions' true`, then " in warning
-    assert "`pulumi config set talosVersion v1.15.0`" in warning
+    assert "`pulumi config set talosVersion v1.16.0`" in warning
+
+
+def test_the_release_of_talos_1_15_has_ended_the_support_of_1_14(
+    demo: SurveyedCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    set_date(monkeypatch, date(2026, 12, 23))
+
+    warning = demo.findings()["support"]
+
+    assert demo.status()["talos_support"] == {"version": "1.14", "ends": "2026-12-23"}
+    assert "Talos 1.14 reached the end of its community support on 23 Dec 2026" in warning
+    assert f"`pulumi config set talosVersion {DEFAULT_TALOS_VERSION}`" in warning
+    assert "untestedVersions" not in warning
 
 
 def test_every_known_talos_version_has_an_end_of_support() -> None:

@@ -152,6 +152,15 @@ def test_the_markdown_plan_describes_each_kind_of_change(name: str) -> None:
     assert "has a problem" not in text
 
 
+def test_a_restart_of_etcd_shows_the_members_that_keep_voting() -> None:
+    preview = (FOLDER / "talos.json").read_text().replace("drained and rebooted", "etcd restart")
+
+    text = as_text(plan_of(read(preview)), markdown=True)
+
+    assert "changed with etcd restart**" in text
+    assert "2 of 3" in text
+
+
 def test_a_pipe_in_a_markdown_cell_is_escaped() -> None:
     preview = (FOLDER / "label.json").read_text().replace("example.com/disk", "a|b")
 

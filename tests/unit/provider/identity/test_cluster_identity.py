@@ -53,6 +53,20 @@ def test_an_unset_version_defaults_to_the_recorded_version() -> None:
     assert provider.check(updated, unset).inputs["talos_version"] == "v1.13.5"
 
 
+def test_a_new_default_does_not_concern_a_cluster_that_could_not_run_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    old = {"talos_version": "v1.14.9", "kubernetes_version": "1.32.4", "cilium_version": "1.19.6"}
+    recorded = provider.create(provider.check({}, {**NEW_CLUSTER, **old}).inputs).outs
+    monkeypatch.setattr(cluster_identity, "client_problem", lambda _: "talosctl is too old")
+
+    checked = provider.check(recorded, {**NEW_CLUSTER, **old, "talos_version": None})
+
+    assert checked.failures == []
+    assert checked.inputs["talos_version"] == "v1.14.9"
+    assert not provider.diff("demo", recorded, checked.inputs).changes
+
+
 def test_a_new_kubernetes_version_must_be_compatible_with_the_recorded_cilium() -> None:
     recorded = _recorded()
     (failure,) = provider.check(recorded, {**NEW_CLUSTER, "kubernetes_version": "1.36.0"}).failures

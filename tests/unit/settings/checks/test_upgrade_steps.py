@@ -96,7 +96,7 @@ def test_cilium_is_tested_with_the_documented_minors() -> None:
     ("talos", "kubernetes", "cilium", "setting"),
     [
         ("1.11.0", "1.33.0", "1.19.6", "talosVersion"),
-        ("1.15.0", "1.35.0", "1.19.6", "talosVersion"),
+        ("1.16.0", "1.35.0", "1.19.6", "talosVersion"),
         ("1.13.0", "1.37.0", "1.20.5", "kubernetesVersion"),
         ("1.13.0", "1.36.0", "1.19.6", "cilium.version"),
         ("1.13.0", "1.35.0", "1.18.0", "cilium.version"),
@@ -258,11 +258,11 @@ def test_every_patch_release_can_upgrade_to_a_talos_with_the_same_etcd(current: 
 @pytest.mark.parametrize(
     ("talos", "kubernetes", "cilium", "refused"),
     [
-        ("1.15.0", "1.41.0", "", ["kubernetesVersion"]),
-        ("1.15.0", "1.39.0", "1.21.0", ["kubernetesVersion", "cilium.version"]),
-        ("1.15.0", "1.32.0", "1.19.6", ["kubernetesVersion"]),
+        ("1.16.0", "1.41.0", "", ["kubernetesVersion"]),
+        ("1.16.0", "1.40.0", "1.21.0", ["kubernetesVersion", "cilium.version"]),
+        ("1.16.0", "1.33.0", "1.19.6", ["kubernetesVersion"]),
         ("1.14.9", "1.33.0", "1.21.0", ["cilium.version"]),
-        ("1.15.0", "1.38.0", "1.21.0", []),
+        ("1.16.0", "1.38.0", "1.21.0", []),
     ],
 )
 def test_skew_limits_are_extrapolated_for_unknown_versions(
@@ -274,7 +274,7 @@ def test_skew_limits_are_extrapolated_for_unknown_versions(
 
 
 def test_an_unknown_version_must_fit_the_running_kubernetes() -> None:
-    assert "Kubernetes must be upgraded first" in order_problem("1.32.4", "v1.15.0", "1.19.6")
+    assert "Kubernetes must be upgraded first" in order_problem("1.33.4", "v1.16.0", "1.19.6")
     assert "Kubernetes must be upgraded first" in order_problem("1.33.4", "v1.14.9", "1.21.0")
 
 
@@ -486,10 +486,20 @@ def test_newer_versions_that_are_tested_together_are_suggested() -> None:
     assert newer_versions("v1.99.0", "1.99.0-rc.1", "1.99.0") is None
 
     talos, cilium, kubernetes = new
-    text = newer_versions("v1.13.13", cilium, "1.35.2")
+    text = newer_versions("v1.14.8", cilium, "1.35.2")
     assert f"update to: talosVersion {talos}, kubernetesVersion {kubernetes} (docs" in (text or "")
     # No more than the next minor, which is all that a run can reach.
     assert "kubernetesVersion 1.35" in (newer_versions("v1.13.13", cilium, "1.34.2") or "")
+
+
+def test_advice_reaches_talos_1_15_only_with_a_cilium_and_a_kubernetes_that_run_on_it() -> None:
+    steps = re.findall(
+        r"(cilium.version|talosVersion|kubernetesVersion)'? v?1",
+        upgrade_advice(("v1.14.9", "1.19.6", "1.32.4"), "talosVersion"),
+    )
+
+    assert sorted(steps[:-1]) == ["cilium.version", "kubernetesVersion"]
+    assert steps[-1] == "talosVersion"
 
 
 def test_advice_moves_cilium_one_minor_version_at_a_time() -> None:

@@ -9,7 +9,7 @@ from oxide_components.clients.talos.talosctl import TalosError
 from oxide_components.cluster.nodes import loop
 from oxide_components.cluster.nodes.actions import talos_upgrade
 from oxide_components.cluster.nodes.polling import is_api_down
-from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION, Minor
+from oxide_components.common.facts.versions import Minor
 from oxide_components.errors import OxideError
 from tests.support.fakes.nodes.hetzner_server import FakeServer
 from tests.support.fakes.nodes.running_cluster import LABELS, NodeWithConfig, RunningCluster, config
@@ -339,11 +339,11 @@ def test_control_planes_can_be_downgraded_and_upgraded_across_an_etcd_minor(
         assert (etcd.cluster_version, etcd.target) == (minor, None)
 
 
-def test_an_upgrade_to_an_unknown_talos_cancels_a_leftover_downgrade_of_etcd(
+def test_an_upgrade_to_a_talos_with_the_same_etcd_cancels_a_leftover_downgrade_of_etcd(
     upgraded: RunningCluster,
 ) -> None:
     upgraded.fake.client = "v1.15.0"
-    newest = {**NEWER, "talos_version": DEFAULT_TALOS_VERSION}
+    newest = {**NEWER, "talos_version": "v1.14.9"}
     for name in CONTROL_PLANES:
         _change_version(upgraded, name, NEWER, newest)
     upgraded.fake.etcd.target = Minor(3, 6)
@@ -481,9 +481,7 @@ def test_the_error_for_an_etcd_older_than_its_data_names_the_talos_to_set(
     _, reason = _failed_upgrade(upgraded, "demo-cp-1", olds, **single_node, **OLD)
 
     assert "its data needs etcd 3.7, and Talos v1.13.9 has an older version" in reason
-    assert (
-        f"`pulumi config set talosVersion {DEFAULT_TALOS_VERSION}`, then run `pulumi up`" in reason
-    )
+    assert "`pulumi config set talosVersion v1.14.9`, then run `pulumi up`" in reason
 
 
 def test_a_node_that_never_boots_stays_cordoned_and_the_error_lists_fixes(
