@@ -18,6 +18,8 @@ from .node_api import TalosNode, is_lost
 from .talosctl import NoAnswerError, Talosctl, TalosError, ask
 
 _DATA = "/var/lib/etcd"
+_OF_A_MEMBER = frozenset({"member", ".talos-learner"})
+"""Talos 1.15 joins before it pulls etcd's image. Meanwhile, its disk has only the second entry."""
 _DISK = "/var/lib"
 """
 A directory on the EPHEMERAL partition, the partition that holds etcd's data. If this directory is
@@ -119,7 +121,7 @@ def has_data(talosctl: Talosctl, node: Endpoint) -> bool:
         if not _entries(talosctl, node, _DISK):
             raise TalosError(f"{node.name} has not mounted its disk ({_DISK} is empty)")
         entries = _entries(talosctl, node, _DATA)
-    return entries is not None and "member" in entries
+    return entries is not None and not _OF_A_MEMBER.isdisjoint(entries)
 
 
 def has_data_unless_resetting(talosctl: Talosctl, node: Endpoint) -> bool:

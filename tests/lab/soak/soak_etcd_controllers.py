@@ -41,18 +41,12 @@ def _finding(stack: Stack, subject: str) -> str:
     )
 
 
-def _interrupt_up(stack: Stack, what: str, has_happened: Callable[[], object]) -> None:
-    update = stack.start("up", "--yes", "--skip-preview")
-    try:
-        eventually(what, has_happened)
-    finally:
-        os.killpg(update.pid, signal.SIGINT)
-        update.communicate()
-
-
 def test_a_new_cluster_gets_past_a_failed_pull_with_one_bootstrap(stack: Stack) -> None:
     plan_fault(stack.lab, {"kind": "service_image_not_found", "server": FIRST, "count": 0})
-    _interrupt_up(stack, "the bootstrap", lambda: node_events.of_stack(stack, "bootstrap"))
+    update = stack.start("up", "--yes", "--skip-preview")
+    eventually("the bootstrap", lambda: node_events.of_stack(stack, "bootstrap"))
+    os.killpg(update.pid, signal.SIGINT)
+    update.communicate()
     assert re.search("etcd cannot start: .*not found -> Talos tries again", _finding(stack, FIRST))
 
     clear_faults(stack.lab)
@@ -66,9 +60,10 @@ def test_a_new_cluster_gets_past_a_failed_pull_with_one_bootstrap(stack: Stack) 
 
 def test_a_stuck_learner_joins_after_the_advised_reboot(stack: Stack) -> None:
     plan_fault(stack.lab, {"kind": "learner_lags", "server": "*", "count": 0})
-    stack.set("controlPlanes", 3)
+    stack.set_all({"controlPlanes": 3, "rollout.nodeTimeout": 20})
     start = node_events.last_order(stack.lab)
-    _interrupt_up(stack, "a learner", lambda: node_events.of_stack(stack, "etcd-join", after=start))
+    failed_up(stack)
+    stack.unset("rollout.nodeTimeout")
     learner = node_events.of_stack(stack, "etcd-join", after=start)[0].node
     (waiting,) = {SECOND, THIRD} - {learner}
 

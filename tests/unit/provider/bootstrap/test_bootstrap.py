@@ -166,6 +166,16 @@ def _answers(has_data: dict[int, bool | None], bootstrap_response: str = "done")
 EMPTY: dict[int, bool | None] = {1: False, 2: False, 3: False}
 
 
+def test_a_learner_that_has_not_started_yet_prevents_a_bootstrap(talos: FakeTalos) -> None:
+    joined = {"10.0.0.12 list /var/lib/etcd": "NODE   NAME\n.\n.talos-learner"}
+    talos.answer(_answers(EMPTY) | joined)
+
+    with pytest.raises(OxideError, match="etcd after 0 s"):
+        DictLifeCycle(BootstrapLifeCycle()).create(_props())
+
+    assert talos.calls("bootstrap") == []
+
+
 def test_a_fresh_cluster_is_bootstrapped_once_on_the_first_control_plane(talos: FakeTalos) -> None:
     talos.answer(_answers(EMPTY))
 
