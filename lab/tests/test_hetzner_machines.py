@@ -58,7 +58,7 @@ def test_the_machine_spec_matches_the_ordered_server(
         "id": 1001,
         "name": "a",
         "user_data": "machine: {}",
-        "image": {"os": "talos", "talos_version": "v1.15.1"},
+        "image": {"os": "talos", "talos_version": "v1.14.9"},
         "architecture": "x86",
         "server_type": {"name": "cx33", "cores": 4, "memory_gb": 8, "disk_gb": 80},
         "location": "nbg1",

@@ -4,7 +4,7 @@ import time
 from collections.abc import Collection
 
 PACKAGES = {
-    "tools": 3040,
+    "tools": 2980,
     "lab-programs": 60,
     "etcd": 130,
     "kubernetes-plugin": 300,
@@ -12,7 +12,7 @@ PACKAGES = {
 }
 """The Go packages that each tool adds to the build cache, by `go list -deps` and the build logs."""
 
-SHARED_PACKAGES = 1550
+SHARED_PACKAGES = 1500
 """The libraries of Kubernetes and Talos, which the first build compiles for all others."""
 
 _USUAL_SPEED = 540
