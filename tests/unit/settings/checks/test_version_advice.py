@@ -88,7 +88,7 @@ def _follow(stack, advice):
     if patch := re.search(r"Set (\w+) to the newest patch release of (\S+) ", advice):
         key, minor = patch.groups()
         # Only the last versions that this release can reach have no next step.
-        assert minor in ("1.15", "1.38"), advice
+        assert minor in ("1.16", "1.38"), advice
         prefix = "v" if key == "talosVersion" else ""
         stack = stack.up(stack.with_setting(key, f"{prefix}{minor}.20"))
     return stack
@@ -111,7 +111,7 @@ def test_following_the_warnings_keeps_a_cluster_supported_for_over_a_year():
                 stack = _follow(stack, advice[0])
             end = versions.KUBERNETES_ENDS[parse(stack.kubernetes_version).series]
             assert day < end or day > date(2028, 2, 28)
-        assert stack.talos_version.startswith("v1.15.")
+        assert stack.talos_version.startswith("v1.16.")
 
 
 def test_the_newer_versions_of_a_preview_are_accepted_together():
