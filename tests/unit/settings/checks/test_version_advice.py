@@ -16,7 +16,7 @@ from oxide_components.common.facts.versions import parse, parse_talos
 from oxide_components.errors import ConfigError
 from oxide_components.settings.checks import upgrade_steps
 from oxide_components.settings.checks.upgrade_steps import is_accepted, newer_versions
-from oxide_components.settings.checks.version_skew import skew_problems
+from oxide_components.settings.checks.version_skew import kernel_problem, skew_problems
 from oxide_components.settings.cluster_config import ClusterConfig
 
 DAYS = [date(2027, 1, 1) + timedelta(days=30 * month) for month in range(20)]
@@ -63,7 +63,12 @@ SETTINGS = [
         (False, True),
     )
 ]
-RUNNING = [stack for stack in SETTINGS if not stack.problems()]
+RUNNING = [
+    stack
+    for stack in SETTINGS
+    if not stack.problems()
+    and not kernel_problem(versions.parse_talos(stack.talos_version), parse(stack.cilium_version))
+]
 
 
 @pytest.fixture(autouse=True)
