@@ -190,7 +190,7 @@ def test_the_firewall_drops_connections_that_no_rule_allows(lab: NodeLab, cluste
 
 def test_an_upgrade_over_too_many_versions_is_rejected_by_the_installer(cluster: Cluster) -> None:
     boot = cluster.boot_id("10.0.1.1")
-    image = f"factory.talos.dev/installer/{'3' * 64}:v1.15.0"
+    image = f"factory.talos.dev/installer/{'3' * 64}:v1.17.0"
     upgrade = ("10.0.1.1", "upgrade", "--image", image, "--drain=false", "--timeout", "180s")
     assert "exit code 1" in refusal(lambda: cluster.talosctl(*upgrade))
     assert cluster.boot_id("10.0.1.1") == boot
