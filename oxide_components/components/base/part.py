@@ -49,7 +49,7 @@ class Part(pulumi.ComponentResource):
         self._attached = at_program_end(
             self._require_cluster, or_when=self._is_attached, timeout=_LONGEST_AWAIT
         )
-        program_data("parts").setdefault(type(self), []).append(self)
+        program_data("parts")[id(self)] = self
 
     def _register(self, name: str, opts: pulumi.ResourceOptions | None) -> None:
         """Register the component. A `WorkerPool` with `join` has no spec, and calls only this."""
@@ -71,7 +71,7 @@ class Part(pulumi.ComponentResource):
     @classmethod
     def once_all_attached(cls) -> list[pulumi.Output[Any]]:
         """Return dependencies that fail if a component of this class never gets a cluster."""
-        parts: list[Part] = program_data("parts").get(cls, [])
+        parts = [part for part in program_data("parts").values() if isinstance(part, cls)]
         return [part._attached.apply(lambda _: None) for part in parts if not part.identity]
 
     @property

@@ -83,7 +83,11 @@ def test_too_many_nodes_for_the_default_name_the_network():
     assert lines[-1].startswith("Network:pod_cidr: "), lines
 
 
-@pytest.mark.parametrize("kind", [oxide.Network, oxide.Image])
+class OwnNetwork(oxide.Network):
+    pass
+
+
+@pytest.mark.parametrize("kind", [oxide.Network, oxide.Image, OwnNetwork])
 def test_a_component_that_is_not_passed_creates_no_cluster_with_the_default(kind):
     def program():
         kind("forgotten")
@@ -91,7 +95,7 @@ def test_a_component_that_is_not_passed_creates_no_cluster_with_the_default(kind
 
     (line,), created = program_failure(program)
 
-    assert line.startswith(f"{kind.__name__} forgotten is not part of a complete cluster")
+    assert line.startswith(f"{kind.__name__.removeprefix('Own')} forgotten is not part of a complete cluster")
     assert created == []
 
 
