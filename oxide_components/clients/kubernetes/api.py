@@ -10,12 +10,12 @@ from email.utils import parsedate_to_datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlencode
+from urllib.parse import unquote, urlencode, urlsplit
 
 from urllib3 import PoolManager, ProxyManager, make_headers
 from urllib3.exceptions import HTTPError, ProtocolError
 from urllib3.exceptions import TimeoutError as RequestTimeoutError
-lazy from requests.utils import get_auth_from_url, get_environ_proxies, prepend_scheme_if_needed
+lazy from requests.utils import get_environ_proxies, prepend_scheme_if_needed
 
 from oxide_components.clients.tls import client_context
 from oxide_components.common.process.failed_requests import failed_request
@@ -318,18 +318,23 @@ def selecting(collection: str, labels: str = "", fields: str = "") -> str:
     return f"{collection}?{query}" if query else collection
 
 
+def proxy_for(server: str) -> str | None:
+    # Use the `requests` library: the standard library does not support CIDRs in NO_PROXY.
+    return get_environ_proxies(server).get("https")
+
+
 def pool_for(server: str, context: ssl.SSLContext) -> PoolManager:
     """
     Return a connection pool for an API server. The pool honours HTTPS_PROXY and NO_PROXY.
 
     A proxy only tunnels the connection, so TLS is end to end.
     """
-    # Use the `requests` library: the standard library does not support CIDRs in NO_PROXY.
-    if not (proxy := get_environ_proxies(server).get("https")):
+    if not (proxy := proxy_for(server)):
         return PoolManager(ssl_context=context, maxsize=_KEPT_CONNECTIONS)
     proxy = prepend_scheme_if_needed(proxy, "http")
-    login = ":".join(get_auth_from_url(proxy))
-    headers = make_headers(proxy_basic_auth=login) if login != ":" else None
+    parts = urlsplit(proxy)
+    login = unquote(f"{parts.username}:{parts.password or ''}")
+    headers = make_headers(proxy_basic_auth=login) if parts.username else None
     return ProxyManager(
         proxy, proxy_headers=headers, ssl_context=context, maxsize=_KEPT_CONNECTIONS
     )

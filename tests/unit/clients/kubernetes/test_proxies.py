@@ -27,6 +27,13 @@ def test_connections_are_direct_without_a_proxy() -> None:
     assert _proxy() == (None, None, None)
 
 
+def test_a_user_without_a_password_is_sent_as_talosctl_does(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("HTTPS_PROXY", "http://me@bastion.example.com:3128")
+    assert _proxy() == ("bastion.example.com", 3128, "Basic bWU6")
+
+
 def test_https_proxy_is_used_with_its_credentials(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HTTPS_PROXY", "http://me:s%40cret@bastion.example.com:3128")
 
