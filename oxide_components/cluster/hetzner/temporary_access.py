@@ -13,32 +13,24 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from hcloud import APIException, Client
-from hcloud.actions import BoundAction
+from hcloud import Client
 from hcloud.firewalls import (
     BoundFirewall,
-    FirewallResource,
-    FirewallResourceLabelSelector,
     FirewallRule,
 )
 from hcloud.servers import BoundServer
 
-from oxide_components.clients.hetzner.api import explained, ignoring, unless_gone
+from oxide_components.clients.hetzner.api import explained, ignoring
 from oxide_components.common.facts import naming
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
-from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError
 
-CHANGE_TIMEOUT = 60.0
-"""Seconds for which the servers may lag behind a finished action on a label selector."""
+from . import outside_firewalls
+from .outside_firewalls import CONTROL_PLANES, apply_to, finish
 
 _LABEL_STACK: Final = "oxide/access-stack"
 _LABEL_ADDRESS: Final = "oxide/access-address"
 _LABEL_EXPIRY: Final = "oxide/access-expiry"
-
-_CONTROL_PLANES: Final = (
-    f"{naming.LABEL_MANAGER}=oxide,{naming.LABEL_ROLE}={naming.ROLE_CONTROL_PLANE}"
-)
 
 
 @dataclass(frozen=True)
@@ -74,25 +66,7 @@ class Access:
 
     def remove(self) -> None:
         """Delete the firewall. Another process may be doing the same."""
-        with explained(f"firewall {self.firewall.name}"), unless_gone():
-            # End the access first, because Hetzner can refuse the deletion for a long time.
-            _finish(self.firewall.set_rules([]))
-            for target in self.firewall.applied_to or ():
-                with ignoring("firewall_resource_not_found"):
-                    _finish(self.firewall.remove_from_resources([target]))
-            if not comes_true(self._try_deletion, CHANGE_TIMEOUT):
-                raise OxideError(
-                    f"firewall {self.firewall.name} no longer allows {self.address}, but Hetzner "
-                    "does not delete it yet; run the same command again later"
-                )
-
-    def _try_deletion(self) -> bool:
-        try:
-            return bool(self.firewall.delete())
-        except APIException as error:
-            if error.code != "resource_in_use":
-                raise
-            return False
+        outside_firewalls.remove(self.firewall, self.address)
 
 
 @dataclass(frozen=True)
@@ -143,7 +117,7 @@ class TemporaryFirewalls:
         with ignoring("uniqueness_error"):
             # hcloud annotates the labels as a string, but the API takes a mapping.
             created = self.client.firewalls.create(name, labels=labels)  # type: ignore[arg-type]
-            _finish(created.actions or ())
+            finish(created.actions or ())
         firewall = self.client.firewalls.get_by_name(name)
         if firewall is None or firewall.labels.get(_LABEL_ADDRESS) != address:
             raise OxideError(
@@ -151,13 +125,10 @@ class TemporaryFirewalls:
                 "If it exists, rename it. Then run the same command again"
             )
         access = Access(firewall.update(labels=firewall.labels | labels))
-        _finish(firewall.set_rules(_rules(address)))
+        finish(firewall.set_rules(_rules(address)))
         selectors = {*self._cluster_selectors, self._new_cluster_selector()}
         for selector in sorted(selectors - access.selectors):
-            selection = FirewallResourceLabelSelector(selector)
-            target = FirewallResource("label_selector", label_selector=selection)
-            with ignoring("firewall_already_applied"):
-                _finish(firewall.apply_to_resources([target]))
+            apply_to(firewall, selector)
         access.firewall.reload()
         return access
 
@@ -169,7 +140,7 @@ class TemporaryFirewalls:
 
     @property
     def _cluster_selectors(self) -> set[str]:
-        return {f"{_CONTROL_PLANES},{naming.LABEL_CLUSTER}={name}" for name in self.clusters}
+        return {f"{CONTROL_PLANES},{naming.LABEL_CLUSTER}={name}" for name in self.clusters}
 
     def _new_cluster_selector(self) -> str:
         """
@@ -177,7 +148,7 @@ class TemporaryFirewalls:
 
         A stack in another backend can have the same label, so existing clusters are excluded.
         """
-        selector = f"{_CONTROL_PLANES},{naming.LABEL_STACK}={self.stack}"
+        selector = f"{CONTROL_PLANES},{naming.LABEL_STACK}={self.stack}"
         others = sorted(_clusters_of(self._servers([selector])).difference(self.clusters))
         return ",".join([selector, *(f"{naming.LABEL_CLUSTER}!={name}" for name in others)])
 
@@ -200,8 +171,3 @@ def _rules(address: str) -> list[FirewallRule]:
         FirewallRule("in", "tcp", [f"{address}/32"], str(port), description="oxide firewall open")
         for port in (KUBERNETES_API_PORT, TALOS_API_PORT)
     ]
-
-
-def _finish(actions: Iterable[BoundAction]) -> None:
-    for action in actions:
-        action.wait_until_finished()

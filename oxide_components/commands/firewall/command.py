@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
-from oxide_components.cluster.hetzner import temporary_access
+from oxide_components.cluster.hetzner import outside_firewalls
 from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 from oxide_components.cluster.identity.admin_address import own_address
 from oxide_components.commands.advice import for_stack
@@ -135,7 +135,7 @@ def _await_applied(firewalls: TemporaryFirewalls, access: Access) -> None:
                 raise _no_room(name, firewalls.accesses())
         return all(status.get(id_) == "applied" for status in statuses.values())
 
-    if not comes_true(is_applied, temporary_access.CHANGE_TIMEOUT):
+    if not comes_true(is_applied, outside_firewalls.CHANGE_TIMEOUT):
         raise OxideError(
             f"Hetzner has not applied firewall {access.firewall.name} to all control planes yet. "
             f"Run the same command again, or `{access.close_command}`"

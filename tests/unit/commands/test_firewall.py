@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from hcloud.firewalls import FirewallResource
 
-from oxide_components.cluster.hetzner import temporary_access
+from oxide_components.cluster.hetzner import outside_firewalls, temporary_access
 from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
 from oxide_components.cluster.identity import admin_address
 from oxide_components.commands.__main__ import main
@@ -221,7 +221,7 @@ def test_an_undeletable_firewall_allows_nothing(
 ) -> None:
     _ok(demo, "open")
     demo.fault(kind="error", path="remove_from", status=404, code="firewall_resource_not_found")
-    monkeypatch.setattr(temporary_access, "CHANGE_TIMEOUT", 0)
+    monkeypatch.setattr(outside_firewalls, "CHANGE_TIMEOUT", 0)
     assert "no longer allows" in failure("close")
     assert _reachable_servers(demo) == set()
 
