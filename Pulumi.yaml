@@ -71,10 +71,10 @@ config:
     description: CIDR of the cluster IPs of Kubernetes Services, /12 to /28. Cannot be changed later.
   adminCidrs:
     default: ''
-    description: 'IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or current for the public IPv4 address of the machine that runs pulumi up. Default: your public IP address at the time the cluster was created.'
+    description: 'IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or current for the public IPv4 address of the machine that runs pulumi up. Default: your public IP address at the time the cluster was created. Not used while api.access is private.'
   apiHostname:
     default: ''
-    description: DNS name of the Kubernetes API for external clients, such as api.example.com. It is added to the certificates and used in the kubeconfig.
+    description: DNS name of the Kubernetes API for external clients, such as api.example.com. It is added to the certificates, and used in the kubeconfig unless api.access is private.
   addons:
     default: {}
     description: 'Cluster add-ons. Each is true, false, or a mapping of options, which also enables it. Add-ons are disabled by default; projects from oxide new enable cloudController and csi. Its keys: cloudController, csi, metricsServer.'
@@ -92,7 +92,7 @@ config:
     description: 'The private network, and the public IP addresses of the nodes. Its keys: id, cidr, controlPlaneSubnet, workerSubnet, nodeCidrMaskSize, publicNodes, natGateway, ipv6, rdns.'
   api:
     default: {}
-    description: 'Access to the Kubernetes API from outside the cluster. Its keys: loadBalancer, loadBalancerType, allowPublic.'
+    description: 'Access to the Kubernetes and Talos APIs from outside the cluster. Its keys: access, loadBalancer, loadBalancerType, allowPublic.'
   firewall:
     default: {}
     description: 'Firewall rules in addition to those for the Kubernetes and Talos APIs. Its keys: workerPorts, rules, metadataAccess.'

@@ -3,11 +3,13 @@
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
+from typing import Self
 
 from oxide_components.clients.talos.talosctl import Talosctl
-from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.nodes import Endpoint, has_private_access, with_access
 from oxide_components.common.process.lock import cluster_lock
-from oxide_components.engine.properties import Properties, Secret, record
+from oxide_components.engine.properties import Properties, Secret, is_known, record
 
 
 @record
@@ -29,6 +31,15 @@ class ClusterAccess(Properties):
     @property
     def id(self) -> str:
         return self.cluster_name
+
+    def with_access_of(self, newer: Self) -> Self:
+        """Outputs keep the old `api.access` if their resource needed no update since the switch."""
+        if not (newer.control_planes and is_known(newer.control_planes)):
+            return self
+        is_private = has_private_access(newer.control_planes)
+        if is_private == has_private_access(self.control_planes):
+            return self
+        return replace(self, control_planes=with_access(self.control_planes, is_private=is_private))
 
     @contextmanager
     def locked(self) -> Iterator[Talosctl]:

@@ -3,8 +3,8 @@ Declares the kubeconfigs of a bootstrapped cluster, and the resource that waits 
 API is ready.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Literal
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 from urllib.parse import urlsplit
 
 import pulumi
@@ -12,7 +12,6 @@ import pulumiverse_talos as talos
 
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, server_url
 from oxide_components.cluster.bootstrap.api_gate_props import ApiGateProps
-from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.cluster.rotation.keyring import rotated_kubeconfig, without_rotation
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.component import (
@@ -44,22 +43,18 @@ class ApiAccess:
     def __init__(
         self,
         plan: PlannedControlPlanes,
-        nodes: Mapping[str, NodeInfo],
+        nodes: Sequence[Endpoint],
         bootstrap: Bootstrap,
         *,
-        first: Endpoint,
         talosconfig: pulumi.Output[str],
         node_names: Sequence[str],
         scope: Scope,
     ) -> None:
-        """
-        `nodes` maps the names of the control planes to their details. `node_names` lists all nodes,
-        including the workers.
-        """
+        """`nodes` are the control planes. `node_names` lists all nodes, including the workers."""
         self._cluster_name = plan.config.cluster_name
         issued = _admin_kubeconfig(plan, nodes, bootstrap, scope)
         self._raw = apply_all(rotated_kubeconfig, issued.kubeconfig_raw, plan.client_configuration)
-        direct = {name: _address(node) for name, node in nodes.items()}
+        direct = {node.name: _address(node) for node in nodes}
         by_address = self._kubeconfig(direct)
         self.gate = ApiGate(
             scope.name("api"),
@@ -71,7 +66,7 @@ class ApiAccess:
                 nodes=node_names if plan.etcd_snapshot else [],
                 restore_from=cast_input(plan.etcd_snapshot),
                 addons=cast_input(plan.guarded_addons),
-                control_plane=first,
+                control_plane=nodes[0],
                 talosconfig=cast_input(talosconfig),
                 can_fail_over=len(nodes) > 1,
             ),
@@ -124,18 +119,18 @@ class ApiAccess:
         return pulumi.Output.secret(pulumi.Output.all(self._raw, current, hosts).apply(rewritten))
 
 
-def _address(node: NodeInfo) -> pulumi.Output[str]:
+def _address(node: Endpoint) -> pulumi.Output[str]:
     """
     Return a control plane's address for a kubeconfig, without a dependency on its primary IP.
 
     With `--target`, the engine rejects a Kubernetes provider that depends on a skipped resource.
     """
-    address = without_dependencies(none_if_skipped(node["address"]))
-    return apply_all(lambda own, private: own or private, address, node["private_address"])
+    address = without_dependencies(none_if_skipped(node.address))
+    return apply_all(lambda own, private: own or private, address, node.private_address)
 
 
 def _admin_kubeconfig(
-    plan: PlannedControlPlanes, nodes: Mapping[str, NodeInfo], bootstrap: Bootstrap, scope: Scope
+    plan: PlannedControlPlanes, nodes: Sequence[Endpoint], bootstrap: Bootstrap, scope: Scope
 ) -> talos.cluster.Kubeconfig:
     """
     Declare the resource that fetches an admin kubeconfig from the Talos API.
@@ -145,17 +140,18 @@ def _admin_kubeconfig(
     # `contact` is usually unset. A preview treats an unset output as unknown, and `future` turns an
     # unknown value into None.
     contact: pulumi.Output[Any] = pulumi.Output.from_input(bootstrap.contact.future())
-    first = next(iter(nodes.values()))
+    by_name = {node.name: node for node in nodes}
 
-    def of_contact(key: Literal["private_address", "address"]) -> pulumi.Output[str]:
-        return without_dependencies(apply_all(lambda name: nodes.get(name, first)[key], contact))
+    def of_contact(address_of: Callable[[Endpoint], str]) -> pulumi.Output[str]:
+        address = contact.apply(lambda name: address_of(by_name.get(name, nodes[0])))
+        return without_dependencies(address)
 
     credentials: pulumi.Input[Any] = computed(without_rotation, plan.client_configuration)
     raw = talos.cluster.Kubeconfig(
         scope.name("kubeconfig"),
         client_configuration=credentials,
-        node=of_contact("private_address"),
-        endpoint=of_contact("address"),
+        node=of_contact(lambda node: node.private_address),
+        endpoint=of_contact(lambda node: node.address),
         opts=scope.options(depends_on=[bootstrap]),
     )
     unknown_if_skipped(raw, "kubeconfig_raw")
@@ -171,6 +167,7 @@ def _hosts_for_users(
 
     `direct` has the addresses of the control planes. The load balancer is added, if there is one.
     """
+    is_closed = plan.config.has_private_access
     hosts = direct
     default = next(iter(direct.values()))
     if balancer := plan.balancer:
@@ -178,8 +175,11 @@ def _hosts_for_users(
         name = balancer.load_balancer_name
         hosts = {name: _public_address(balancer, otherwise=private), **direct}
         # A private load balancer is the default only if the control planes are private too.
-        is_public = plan.config.network.public_control_planes
+        is_public = plan.config.network.public_control_planes and not is_closed
         default = _public_address(balancer, default if is_public else private)
+    if is_closed:
+        # The DNS name may lead to the closed addresses, and on the way back to unreachable ones.
+        return hosts, default
     hostname = none_if_skipped(plan.shared.get("api_hostname"))
     return hosts, apply_all(lambda name: name or default, hostname)
 

@@ -274,6 +274,7 @@ class ControlPlane(Part):
             Endpoint(
                 name=node.name,
                 private_address=address,
+                has_private_access=plan.config.has_private_access,
                 public_address=cast_input(
                     ip.ip_address if ip else pulumi.Output.from_input(address)
                 ),
@@ -283,7 +284,7 @@ class ControlPlane(Part):
         self.talosconfig = talosconfig(
             cluster_name=plan.config.cluster_name,
             client_configuration=plan.client_configuration,
-            endpoints=[endpoint.public_address for endpoint in self.endpoints],
+            endpoints=[endpoint.address for endpoint in self.endpoints],
             parent=self,
         )
 
@@ -364,7 +365,9 @@ class ControlPlane(Part):
             server_of=server_ids,
             way_to={
                 node.name: Addresses(
-                    private_address=node.private_address, public_address=node.public_address
+                    private_address=node.private_address,
+                    public_address=node.public_address,
+                    has_private_access=node.has_private_access,
                 )
                 for node in self.endpoints
             },
@@ -400,9 +403,8 @@ class ControlPlane(Part):
     ) -> None:
         access = ApiAccess(
             plan,
-            self._nodes_by_name,
+            self.endpoints,
             bootstrap,
-            first=self.endpoints[0],
             talosconfig=self.talosconfig,
             node_names=node_names,
             scope=self._scope,

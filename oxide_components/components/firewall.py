@@ -8,7 +8,13 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from oxide_components.common.facts import naming
-from oxide_components.common.facts.firewall_rules import Rule, rules_for, with_current
+from oxide_components.common.facts.firewall_rules import (
+    PLACEHOLDER,
+    Rule,
+    rules_for,
+    with_current,
+    without_empty,
+)
 from oxide_components.engine.component import apply_all, with_run_error
 from oxide_components.engine.stack_traces import without_stack_traces
 from oxide_components.errors import refuse
@@ -109,7 +115,10 @@ def _rules(
     ports = config.firewall.worker_ports if runs_workloads else ()
     own_extra = [entry.rule for entry in extra if entry.is_for(role)]
     rules = rules_for(role, admin_cidrs, ports, own_extra)
-    rules = with_current(role, rules, current) if current else rules
+    if current:
+        rules = with_current(role, rules, current)
+    elif config.has_private_access:
+        rules = [*without_empty(rules), PLACEHOLDER]
     refuse("Firewall", too_many(role, rules))
     return [_rule_args(rule) for rule in rules]
 

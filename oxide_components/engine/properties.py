@@ -8,6 +8,7 @@ from typing import (
     Annotated,
     Any,
     Final,
+    Self,
     Union,
     cast,
     dataclass_transform,
@@ -59,6 +60,10 @@ class Properties:
     def id(self) -> str:
         """The Pulumi ID that the resource gets when it is created."""
         return type(self).__name__
+
+    def with_access_of(self, _newer: Self) -> Self:
+        """Return these recorded properties, with the way into the cluster that newer ones have."""
+        return self
 
 
 @overload

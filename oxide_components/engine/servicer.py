@@ -244,7 +244,8 @@ class Servicer(ProviderServicer):
         known = self._loaded(life_cycle, request, outputs, request.inputs)
         self._credentials.find(known)
         if not life_cycle.reads_inputs:
-            known = self._loaded(life_cycle, request, outputs, _credentials_in(request.inputs))
+            recorded = self._loaded(life_cycle, request, outputs, _credentials_in(request.inputs))
+            known = recorded.with_access_of(known)
         lacking = CREDENTIALS if life_cycle.shares_credentials else expired(known)
         refreshed = life_cycle.read(self._credentials.with_credentials(known, lacking))
         return proto.ReadResponse(id=request.id, properties=_recorded(life_cycle, refreshed))
@@ -287,7 +288,8 @@ class Servicer(ProviderServicer):
         """Return the old and the new properties of a request."""
         news = self._credentials.restored(self._loaded(life_cycle, request, request.news))
         renewed = _credentials_in(request.old_inputs)
-        return self._loaded(life_cycle, request, request.olds, renewed), news
+        olds = self._loaded(life_cycle, request, request.olds, renewed)
+        return olds.with_access_of(news), news
 
     def _loaded[P: Properties](self, life_cycle: LifeCycle[P], request: Any, *recorded: Any) -> P:
         """

@@ -13,6 +13,7 @@ from oxide_components.clients.kubernetes.api import (
 from oxide_components.cluster.autoscaling.pool_props import INTERRUPTED_CONFIG, AutoscaledPoolProps
 from oxide_components.cluster.hetzner.custom_labels import Labels, needs_relabelling, relabel
 from oxide_components.cluster.nodes import journal
+from oxide_components.cluster.nodes.connection import with_current_access
 from oxide_components.cluster.nodes.omitted_pools import is_composed, omission_error
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.cluster.scheduling.forecast import Forecast
@@ -143,6 +144,7 @@ class AutoscaledPoolLifeCycle(LifeCycle[AutoscaledPoolProps]):
         servers = props.servers()
         _refuse_omitted(props, servers)
         _refuse_protected(servers)
+        props = with_current_access(props)
         remove_all(KubernetesApi(props.kubeconfig), props)
 
 

@@ -6,7 +6,7 @@ from oxide_components.engine.history import PREVIOUS_HISTORY, PreviousHistory
 from oxide_components.engine.life_cycle import LifeCycles
 from oxide_components.engine.resource import Resource
 
-from . import autoscaled_pool, config_check
+from . import access_closing, autoscaled_pool, config_check
 from .addons import (
     cloud_nodes,
     existing_classes,
@@ -34,6 +34,7 @@ from .rotation import authorities, rotation_pass
 from .teardown import cloud_cleanup, destroy_guard
 
 RESOURCES: Final[tuple[type[Resource[Any]], ...]] = (
+    access_closing.AccessClosing,
     api_gate.ApiGate,
     authorities.Authorities,
     autoscaled_pool.AutoscaledPool,

@@ -30,6 +30,7 @@ separate argument. "" is the top level.
 
 _MOVED: Final = {
     "adminCidrs": ("Firewall", "admin_cidrs"),
+    "api.access": ("ControlPlane", "api_access"),
     "api.allowPublic": ("Firewall", "allow_public_api"),
     "backup.secretsFile": ("TalosSecrets", "secrets_file"),
     "controlPlaneLocations": ("ControlPlane", "locations"),

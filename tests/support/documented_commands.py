@@ -26,6 +26,7 @@ NOT_RUN = {
     r".* pr-42\b": "soak_disposable_cluster.py::test_a_cluster_with_a_pvc_and_a_load_balancer_leaves_only_the_shared_image",
     r"pulumi (stack init|up --suppress-outputs|up --parallel)": "the fixture `stack` runs it with other arguments",
     r"talosctl -e 10\.|kubectl --server https://10\.": "it needs Tailscale's route to the private network",
+    r"pulumi config set --path api\.access ": "test_private_access.py runs it with the lab's VPN",
     r"kubectl .* port-forward ": "the emulated pods serve nothing",
     r"kubectl .* snapshots\.k8up\.io": "the cluster does not have K8up",
     r"git (clone|pull|-C oxide pull)": "it lacks the repository's URL",

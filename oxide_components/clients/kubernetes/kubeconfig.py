@@ -7,7 +7,7 @@ balancer, if there is one, and each control plane gets a context of its own.
 """
 
 import base64
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT
@@ -121,6 +121,21 @@ def with_server(kubeconfig: str, url: str) -> str:
     document = go_yaml.load(kubeconfig)
     document["clusters"][0]["cluster"]["server"] = url
     return go_yaml.dump(document)
+
+
+def with_hosts(kubeconfig: str, moved: Mapping[str, str]) -> str:
+    """
+    Replace old addresses of control planes with new ones.
+
+    The current context then gets a new one too: its load balancer or DNS name went the old way.
+    """
+    text = kubeconfig
+    for old, new in moved.items():
+        text = text.replace(server_url(old), server_url(new))
+    if text == kubeconfig:
+        return kubeconfig
+    new_urls = [server_url(host) for host in moved.values()]
+    return text if credentials(text).servers[0] in new_urls else with_server(text, new_urls[0])
 
 
 def server_url(host: str) -> str:

@@ -32,7 +32,7 @@ class TalosNodes:
         self._talosctl = talosctl
         self._addresses = addresses
         # Pass all endpoints: talosctl uses whichever it can connect to.
-        self._endpoints = ",".join(endpoint.public_address for endpoint in control_planes)
+        self._endpoints = ",".join(endpoint.address for endpoint in control_planes)
 
     def configs(self) -> dict[str, str]:
         return {

@@ -326,9 +326,7 @@ class TalosNode:
         # Check for Ctrl-C: these commands change the node (apply-config, upgrade, reboot, etcd
         # leave).
         stop_if_interrupted(f"`talosctl {args[0]}` on {self.name}")
-        return self._talosctl.run(
-            *args, node=self.address, endpoint=via.public_address, timeout=timeout
-        )
+        return self._talosctl.run(*args, node=self.address, endpoint=via.address, timeout=timeout)
 
     def _through(self, *args: str, timeout: float = _PROBE_TIMEOUT) -> tuple[Endpoint, str]:
         """
@@ -342,7 +340,7 @@ class TalosNode:
         for via in self._endpoints:
             try:
                 answer = self._talosctl.run(
-                    *args, node=self.address, endpoint=via.public_address, timeout=timeout
+                    *args, node=self.address, endpoint=via.address, timeout=timeout
                 )
             except TalosError as caught:
                 error = caught

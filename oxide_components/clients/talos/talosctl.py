@@ -151,9 +151,7 @@ class Talosctl:
 
 def ask(talosctl: Talosctl, node: Endpoint, *args: str, timeout: float = 20) -> str:
     """Run a talosctl command on a control plane, using that control plane as the endpoint."""
-    return talosctl.run(
-        *args, node=node.private_address, endpoint=node.public_address, timeout=timeout
-    )
+    return talosctl.run(*args, node=node.private_address, endpoint=node.address, timeout=timeout)
 
 
 @when_engine_is_gone

@@ -39,6 +39,7 @@ class Addresses:
 
     private_address: str
     public_address: str
+    has_private_access: bool = False
 
 
 @record

@@ -14,6 +14,7 @@ from hcloud.firewalls import BoundFirewall
 
 from oxide_components.common.facts.firewall_rules import (
     ANYWHERE,
+    PLACEHOLDER,
     Rule,
     ingress_rule,
     normalise,
@@ -94,9 +95,10 @@ def _added_labels(resource: Any, declared: Iterable[str]) -> Iterator[Addition]:
 
 
 def is_generated(rule: Mapping[str, Any]) -> bool:
-    """Return whether a rule comes from `adminCidrs` or `firewall.workerPorts`."""
+    """Return whether a rule comes from `adminCidrs`, `api.access` or `firewall.workerPorts`."""
     for_current = with_current("controlPlane", [], ANYWHERE[0])
-    return is_admin_rule(rule) or is_ingress_rule(rule) or _is_among(rule, for_current)
+    others = [*for_current, PLACEHOLDER]
+    return is_admin_rule(rule) or is_ingress_rule(rule) or _is_among(rule, others)
 
 
 def is_admin_rule(rule: Mapping[str, Any]) -> bool:
@@ -111,7 +113,8 @@ def is_ingress_rule(rule: Mapping[str, Any]) -> bool:
 def _is_among(rule: Mapping[str, Any], generated: Iterable[Rule]) -> bool:
     """Return whether a rule equals one that Oxide generates, apart from its CIDRs."""
     fields = ("direction", "protocol", "port", "description")
-    return any(all(rule.get(name) == getattr(own, name) for name in fields) for own in generated)
+    values = [rule.get(name) or "" for name in fields]
+    return any(values == [getattr(own, name) for name in fields] for own in generated)
 
 
 def _cidrs(rules: Rules) -> dict[_Traffic, set[str]]:

@@ -23,6 +23,7 @@ from oxide_components.clients.hetzner.api import KINDS, HetznerObject, Kind, exp
 from oxide_components.clients.hetzner.client import by_id
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts import naming
+from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.engine.run import Run
 
 from .ownership import belongs, by_node, is_unlabelled
@@ -172,6 +173,9 @@ class Project:
         """
         return by_node(self.all("server"), {self.cluster: self.uid}, recorded or {})
 
+    def control_planes(self) -> list[BoundServer]:
+        return [server for server in self.servers() if _role(server) == naming.ROLE_CONTROL_PLANE]
+
     def network(self, network_id: int) -> BoundNetwork | None:
         """Return the network with this ID, or None if it does not exist."""
         with explained(f"network of {self.cluster}"):
@@ -290,6 +294,16 @@ def wait_for_deletion(action: BoundAction) -> None:
 def public_address(server: BoundServer) -> str:
     """Return a server's public IPv4 address, or "" if it has none."""
     return str(server.public_net.ipv4.ip) if server.public_net and server.public_net.ipv4 else ""
+
+
+def endpoint_of(server: BoundServer) -> Endpoint:
+    """Return the name and addresses that Hetzner has for a control plane."""
+    private = next((str(link.ip) for link in server.private_net), "")
+    return Endpoint(
+        name=naming.node_name(server.name, server.labels),
+        private_address=private,
+        public_address=public_address(server) or private,
+    )
 
 
 def _uid(resource: Any) -> str | None:

@@ -36,6 +36,8 @@ class IdentityProps(ValidatedProps):
     unpinned: Mapping[str, str] | None = None
     """The version in use for each version setting that is not set. `oxide status` reports them."""
     untested_versions: bool = False
+    has_private_access: bool = False
+    """From `api.access`. Unlike `access`, it can change."""
     detect_admin_cidrs: bool = False
     allows_current: bool = False
     generation: int | None = None

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from hcloud.servers import BoundServer
 
@@ -10,14 +11,16 @@ from oxide_components.clients.kubernetes.api import (
     ApiUnavailableError,
     KubernetesApi,
 )
-from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
+from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig, with_hosts
 from oxide_components.clients.talos.node_api import TalosNode
 from oxide_components.clients.talos.startup import may_lack_kubernetes_images
 from oxide_components.clients.talos.talosctl import Talosctl, TalosError, ask
 from oxide_components.cluster.access import ClusterAccess
+from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.machine_config.admin_kubeconfig import admin_kubeconfig
 from oxide_components.cluster.machine_config.config_diff import api_server_tag
-from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.firewall_rules import PLACEHOLDER
+from oxide_components.common.facts.nodes import Endpoint, unused_addresses, with_access
 from oxide_components.errors import UntouchedError
 
 RESTORE = "restore an etcd snapshot (docs/restore.md, 'All control planes are lost')"
@@ -56,6 +59,18 @@ def answering(talosctl: Talosctl, control_planes: Sequence[Endpoint]) -> tuple[l
     return endpoints, "; ".join(reasons)
 
 
+def with_current_access[P: ClusterAccess](cluster: P) -> P:
+    """Follow a switch of `api.access`, which the inputs of a deleted resource never get."""
+    if not any(node.is_public for node in cluster.control_planes):
+        return cluster
+    firewalls = Project.of(cluster.run, cluster.cluster_name).own("firewall")
+    rules = [*firewall.rules for _, firewall in firewalls]
+    is_private = any(rule.description == PLACEHOLDER.description for rule in rules)
+    endpoints = with_access(cluster.control_planes, is_private=is_private)
+    kubeconfig = with_hosts(cluster.kubeconfig, unused_addresses(endpoints))
+    return replace(cluster, control_planes=endpoints, kubeconfig=kubeconfig)
+
+
 def fresh_kubeconfig(
     talosctl: Talosctl, control_planes: Sequence[Endpoint], cluster_name: str, timeout: float
 ) -> str:
@@ -83,7 +98,7 @@ def issued_kubeconfig(config: str, control_planes: Sequence[Endpoint], cluster_n
 
 
 def _with_contexts(raw: str, control_planes: Sequence[Endpoint], cluster_name: str) -> str:
-    hosts = [(node.name, node.public_address) for node in control_planes]
+    hosts = [(node.name, node.address) for node in control_planes]
     return external_kubeconfig(raw, cluster_name, hosts, None)
 
 

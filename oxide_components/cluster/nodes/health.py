@@ -69,10 +69,10 @@ class Health:
         return replace(node, serves_api=reason is None, api_reason=reason or "", member=member)
 
     def has_failing_api(self, name: str) -> bool:
-        return self._api.reports_failure(server_url(self._control_planes[name].public_address))
+        return self._api.reports_failure(server_url(self._control_planes[name].address))
 
     def api_reason(self, name: str) -> str | None:
-        return self._api.not_ready_reason(server_url(self._control_planes[name].public_address))
+        return self._api.not_ready_reason(server_url(self._control_planes[name].address))
 
     def etcd_member(self, name: str) -> etcd.MemberStatus:
         return etcd.member_status(self._talosctl, self._control_planes[name])

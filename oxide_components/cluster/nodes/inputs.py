@@ -75,7 +75,7 @@ class NodeInputs(ChangeInputs):
     server_id: str = ""
     private_address: str = ""
     public_address: str = ""
-    """The IP address at which Oxide reaches the node: the private IP if it has no public one."""
+    """The private address if the node has no public one."""
 
     @property
     def id(self) -> str:

@@ -145,9 +145,9 @@ def upgrade(api: KubernetesApi, props: KubernetesVersionProps, *, is_due: bool) 
                 # By default, talosctl deletes the objects of removed manifests, even namespaces.
                 "--manifests-no-prune",
                 # The kubeconfig from Talos has an endpoint that only nodes can reach.
-                f"--endpoint={server_url(present[0].public_address)}",
+                f"--endpoint={server_url(present[0].address)}",
                 node=present[0].private_address,
-                endpoint=present[0].public_address,
+                endpoint=present[0].address,
                 timeout=float(UPGRADE_TIMEOUT_PER_NODE * len(nodes)),
                 progress=_progress_without_manifests(props.urn),
             )

@@ -31,9 +31,7 @@ class NodeInfo(TypedDict):
     public_address: pulumi.Output[str]
     """Public IPv4 address; empty for a node in the private network only."""
     address: pulumi.Output[str]
-    """IP address for reaching the node: its public IP, or its private IP if it has no public
-    one.
-    """
+    """The node's public IP address, or its private one if it has none."""
     # Quoted, because a TypedDict evaluates its annotations, and the plugin must not load this SDK.
     server: "hcloud.Server"  # noqa: UP037
     """The Hetzner server resource, for use in `depends_on`."""

@@ -28,7 +28,7 @@ from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.scheduling.forecast import NO_CHANGE, Change, Forecast
 from oxide_components.cluster.storage.local_data import config_reader
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE, node_name
-from oxide_components.common.facts.nodes import Endpoint, PlannedNode
+from oxide_components.common.facts.nodes import Endpoint, PlannedNode, access_condition
 from oxide_components.common.process.progress import (
     comes_true,
     is_interrupted,
@@ -419,9 +419,9 @@ class _ControlPlanes:
         if not self.reachable:
             raise UntouchedError(
                 f"{', '.join(names)} cannot be removed, because no remaining control plane "
-                f"answers: {self.why_silent}. Nothing was touched. Check that your IP address is "
-                "in adminCidrs and that the control planes are running, then run `pulumi up` "
-                f"again. {NEVER_UP}"
+                f"answers: {self.why_silent}. Nothing was touched. Check that the control planes "
+                f"are running and that {access_condition(cluster.control_planes)}, then run "
+                f"`pulumi up` again. {NEVER_UP}"
             )
         if not self.project.with_server({node.name for node in self.reachable}):
             token_setting = cluster.run.account.token_setting
@@ -434,7 +434,7 @@ class _ControlPlanes:
 
     def endpoints(self, removed: Sequence[PlannedNode]) -> list[Endpoint]:
         """List the reachable control planes first, and reach the removed ones through the first."""
-        proxy = self.reachable[0].public_address
+        proxy = self.reachable[0].address
         leaving = [
             Endpoint(name=node.name, private_address=node.private_address, public_address=proxy)
             for node in removed

@@ -9,7 +9,7 @@ from oxide_components.clients.talos.talosctl import Talosctl
 from oxide_components.cluster.hetzner.server_losses import losses_of
 from oxide_components.cluster.scheduling.forecast import Forecast
 from oxide_components.cluster.storage.local_data import config_reader
-from oxide_components.common.facts.nodes import WantedNode
+from oxide_components.common.facts.nodes import WantedNode, access_condition
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_warning,
@@ -33,8 +33,7 @@ QUORUM_TIMEOUT = 60.0
 """Seconds to wait for the other etcd members to be healthy, for example after an election."""
 
 _AFTER_TIMEOUT = (
-    ". Check that your IP address is in adminCidrs, and repair the control planes. If the quorum "
-    f"is lost, {RESTORE}"
+    ". Check that {condition}, and repair the control planes. If the quorum is lost, {restore}"
 )
 
 
@@ -94,7 +93,10 @@ class Replacement:
             self._loop(None, agreed_volumes=None).await_gate(self.name, Do.REBUILD, QUORUM_TIMEOUT)
         except OxideError as error:
             stop_if_interrupted("the replacement")
-            fix = _AFTER_TIMEOUT if isinstance(error, WaitTimeoutError) else ""
+            fix = ""
+            if isinstance(error, WaitTimeoutError):
+                condition = access_condition(node.props.control_planes)
+                fix = _AFTER_TIMEOUT.format(condition=condition, restore=RESTORE)
             verb = "replaced" if new_server else "rebuilt"
             raise UntouchedError(f"{node.name} cannot be {verb}: {error}{fix}") from None
         if not new_server:

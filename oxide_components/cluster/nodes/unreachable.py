@@ -17,7 +17,7 @@ from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.run_data.activity import Activity
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, ROLE_CONTROL_PLANE
-from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.nodes import Endpoint, access_condition, has_private_access
 from oxide_components.errors import OxideError
 
 from . import journal
@@ -32,8 +32,7 @@ _REVERT: Final = (
 )
 _MAYBE_LOCKED_OUT: Final = (
     "No control plane answers this machine, so Oxide cannot tell which nodes are down. Check that "
-    "your IP address is in adminCidrs, or run `oxide firewall open` (docs/troubleshooting.md, "
-    "'Locked out')"
+    "{condition}, or run `oxide firewall open` (docs/troubleshooting.md, 'Locked out')"
 )
 _NO_ENDPOINT: Final = (
     "Oxide reaches workers through the control planes, and no control plane is healthy. Repair "
@@ -167,8 +166,11 @@ class _Survey:
             yield self._for_alive(alive)
         if down := [name for name in silent if name not in alive]:
             if not self.endpoints:
-                yield _MAYBE_LOCKED_OUT
-            yield self._for_down(down, has_quorum=has_quorum)
+                condition = access_condition(self.cluster.control_planes)
+                yield _MAYBE_LOCKED_OUT.format(condition=condition)
+            # Without the VPN, healthy nodes are silent too.
+            if self.endpoints or not has_private_access(self.cluster.control_planes):
+                yield self._for_down(down, has_quorum=has_quorum)
 
     def _silent(self, names: Sequence[str], failed: str) -> list[str]:
         """Return those of the named nodes that this stack updates and that do not respond."""
@@ -200,7 +202,8 @@ class _Survey:
     def _for_alive(self, names: Sequence[str]) -> str:
         return (
             f"The Talos API of {', '.join(names)} is unreachable, but Kubernetes does not report an "
-            "outage. Check that adminCidrs and your network allow TCP port 50000. If they do, drain "
+            f"outage. Check that {access_condition(self.cluster.control_planes)}, and that your "
+            "network allows TCP port 50000. If so, drain "
             f"{names[0]} and reset its server: {self._each('reset', names[:1])}"
         )
 

@@ -7,8 +7,8 @@ from typing import Final
 from oxide_components.clients.hetzner.api import LOOKUP_TIMEOUT
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
 from oxide_components.clients.kubernetes.kubeconfig import external_kubeconfig
-from oxide_components.cluster.hetzner.project import Project, public_address
-from oxide_components.common.facts import naming
+from oxide_components.cluster.hetzner.project import Project, endpoint_of
+from oxide_components.common.facts.nodes import with_access
 from oxide_components.common.process.progress import log_info
 from oxide_components.engine.properties import Properties, Secret, record
 from oxide_components.errors import OxideError
@@ -27,6 +27,7 @@ class AuthoritiesProps(Properties):
     """
 
     cluster_name: str
+    has_private_access: bool = False
     generation: int
     first_generation: int = 1
     """The value of `credentials.generation` when the cluster was created."""
@@ -86,16 +87,10 @@ def _api(keyring: Keyring, props: AuthoritiesProps) -> KubernetesApi:
     The control planes' addresses are looked up at Hetzner. They cannot be inputs of the
     `Authorities` resource, because it runs before the resources that output them.
     """
-    hosts = [
-        (name, address)
-        for name, server in Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT)
-        .by_node()
-        .items()
-        if server.labels.get(naming.LABEL_ROLE) == naming.ROLE_CONTROL_PLANE
-        and (
-            address := public_address(server) or next((link.ip for link in server.private_net), "")
-        )
-    ]
+    servers = Project.of(props.run, props.cluster_name, LOOKUP_TIMEOUT).control_planes()
+    endpoints = map(endpoint_of, servers)
+    reached = with_access(endpoints, is_private=props.has_private_access)
+    hosts = [(node.name, node.address) for node in reached if node.address]
     if not hosts:
         raise OxideError("no control plane has a server")
     raw = rotated_kubeconfig(_EMPTY_KUBECONFIG, keyring.client_configuration())

@@ -8,6 +8,11 @@ does not update the outputs.
 from collections.abc import Mapping
 from typing import Any
 
+from oxide_components.cluster.state.clusters import cluster_name_in
+from oxide_components.cluster.state.recorded_access import (
+    reachable_kubeconfig,
+    reachable_talosconfig,
+)
 from oxide_components.cluster.state.records import AuthoritiesRecord, IdentityRecord
 from oxide_components.cluster.state.state import State
 
@@ -31,16 +36,14 @@ def keyring_of(state: State, outputs: Mapping[str, Any]) -> Keyring | None:
 
 def current_outputs(state: State, outputs: Mapping[str, Any]) -> Mapping[str, Any]:
     """
-    Return a cluster's stack outputs, with the kubeconfig and talosconfig updated to the
-    certificates that are valid at the current stage of its CA rotation.
-
-    If the cluster's CAs were never rotated, the outputs are returned unchanged.
+    Return a cluster's stack outputs, with the kubeconfig and talosconfig updated to the addresses
+    of its `api.access`, and to the certificates of the current stage of its CA rotation.
     """
-    if (keyring := keyring_of(state, outputs)) is None:
-        return outputs
-    client = keyring.client_configuration()
-    return {
-        **outputs,
-        "kubeconfig": rotated_kubeconfig(outputs["kubeconfig"], client),
-        "talosconfig": rotated_talosconfig(outputs["talosconfig"], client),
-    }
+    name = cluster_name_in(state, outputs)
+    kubeconfig = reachable_kubeconfig(state, name, outputs["kubeconfig"] or "")
+    talosconfig = reachable_talosconfig(state, name, outputs["talosconfig"] or "")
+    if keyring := keyring_of(state, outputs):
+        client = keyring.client_configuration()
+        kubeconfig = rotated_kubeconfig(kubeconfig, client)
+        talosconfig = rotated_talosconfig(talosconfig, client)
+    return {**outputs, "kubeconfig": kubeconfig, "talosconfig": talosconfig}

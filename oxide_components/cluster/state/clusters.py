@@ -7,6 +7,7 @@ from typing import Any
 from oxide_components.clients.kubernetes.api import KubernetesApi
 from oxide_components.errors import Form, OxideError
 
+from .recorded_access import reachable_kubeconfig
 from .records import (
     ApiGateRecord,
     IdentityRecord,
@@ -61,6 +62,11 @@ def outputs_of(
         f"the stack has no output {missing[0]}; run `pulumi up`. If the output is still missing, "
         "make the program export each key of `cluster.outputs`"
     )
+
+
+def cluster_name_in(state: State, outputs: Mapping[str, Any]) -> str:
+    """Return the name of the cluster that has these stack outputs."""
+    return (outputs.get("join") or {}).get("name") or next(iter(state.cluster_names), "")
 
 
 def unexported_outputs(state: State, name: str, *, partial: bool = False) -> dict[str, Any] | None:
@@ -130,4 +136,5 @@ def apis_of(state: State, timeout: float = 10) -> Iterator[tuple[str, Kubernetes
         # Skip a cluster whose kubeconfig an older release stored in a different format.
         with suppress(OxideError, OSError, KeyError, TypeError, ValueError):
             if gate.kubeconfig:
-                yield gate.cluster_name, KubernetesApi(gate.kubeconfig, timeout)
+                kubeconfig = reachable_kubeconfig(state, gate.cluster_name, gate.kubeconfig)
+                yield gate.cluster_name, KubernetesApi(kubeconfig, timeout)

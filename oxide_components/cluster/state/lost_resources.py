@@ -57,10 +57,10 @@ class View:
     @cached_property
     def _labelled(self) -> dict[Key, Any]:
         """
-        The Hetzner resources that have the cluster's label, except for autoscaled servers and the
-        temporary servers that build Talos images.
+        The Hetzner resources that have the cluster's label, except for autoscaled servers, the
+        temporary servers that build Talos images, and the interim firewall.
         """
-        more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE}"
+        more = f"!{naming.NODE_GROUP_LABEL},!{naming.LABEL_IMAGE},!{naming.LABEL_INTERIM}"
         selectors = (f"{LABEL_CLUSTER}={name},{more}" for name in self._names)
         return {key: resource for selector in selectors for key, resource in self._listed(selector)}
 

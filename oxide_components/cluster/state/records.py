@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from oxide_components.clients.hetzner import api
-from oxide_components.common.facts.firewall_rules import FOR_ADMINISTRATORS, FOR_CURRENT
+from oxide_components.common.facts.firewall_rules import FOR_APIS, FOR_CURRENT
 from oxide_components.common.facts.naming import KUBERNETES_PROVIDER
 from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.formats.paths import as_text
@@ -245,7 +245,7 @@ class FirewallRecord(HetznerRecord):
 
     @property
     def admin_cidrs(self) -> list[str]:
-        rules = self._described(FOR_ADMINISTRATORS, FOR_CURRENT)
+        rules = self._described(*FOR_APIS)
         return [*(rule.get("sourceIps") or ()) for rule in rules]
 
     @property

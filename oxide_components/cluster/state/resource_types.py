@@ -14,6 +14,7 @@ RELEASE_TYPE: Final = "kubernetes:helm.sh/v3:Release"
 class ResourceType(StrEnum):
     """The Pulumi type token of one of Oxide's resources."""
 
+    ACCESS_CLOSING = "oxide:index:AccessClosing"
     API_GATE = "oxide:index:ApiGate"
     AUTHORITIES = "oxide:index:Authorities"
     AUTOSCALED_POOL = "oxide:index:AutoscaledPool"

@@ -13,6 +13,7 @@ from hcloud.servers import BoundServer
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.server_names import certificate_names
 from oxide_components.cluster.hetzner.project import Project, public_address
+from oxide_components.cluster.state.recorded_access import moved_addresses
 from oxide_components.cluster.state.records import KubernetesProviderRecord, ServerRecord
 from oxide_components.cluster.state.resource import RecordedResource
 from oxide_components.cluster.state.stack_objects import StackState
@@ -36,8 +37,10 @@ def own_provider_refusal(gate: RecordedResource, state: StackState, run: Run) ->
         return None
     endpoint = state.component(gate.parent).endpoint
     addresses = _running_control_planes(gate, state, run)
+    moved = moved_addresses(state, cluster)
+    urls = [server_url(moved.get(address, address)) for address in addresses]
     with ThreadPoolExecutor() as pool:
-        direct = pool.map(certificate_names, map(server_url, addresses))
+        direct = pool.map(certificate_names, urls)
         at_endpoint = certificate_names(endpoint) if endpoint else set()
         certificates = [at_endpoint, *direct]
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from oxide_components.clients.hetzner.client import suggested_fix
 from oxide_components.clients.talos.etcd import Quorum
+from oxide_components.cluster.hetzner.interim_firewall import is_interim
 from oxide_components.cluster.hetzner.manual_changes import added_rules
 from oxide_components.cluster.hetzner.stock import TRIAL
 from oxide_components.cluster.state.accounts import token_fix, token_source
@@ -70,7 +71,7 @@ def server_findings(survey: Survey) -> Iterator[Finding]:
 
 
 def firewall_findings(survey: Survey) -> Iterator[Finding]:
-    """Yield a warning for expired temporary access, and each rule that was added at Hetzner."""
+    """Yield a warning for access that should have ended, and each rule added at Hetzner."""
     if survey.servers:
         for access in survey.servers.temporary_access:
             if access.has_expired:
@@ -84,6 +85,9 @@ def firewall_findings(survey: Survey) -> Iterator[Finding]:
         firewall.hetzner_name: firewall.rules for firewall in survey.cluster.own.of(FirewallRecord)
     }
     firewalls = survey.servers.firewalls if survey.servers else ()
+    for firewall in filter(is_interim, firewalls):
+        problem = "keeps the public API ports open, because a change of api.access is unfinished"
+        yield Finding(f"firewall {firewall.name}", problem, "run `pulumi up`", Severity.WARNING)
     for firewall in (firewall for firewall in firewalls if firewall.name in declared):
         for rule in added_rules(firewall, declared[firewall.name]):
             yield Finding(

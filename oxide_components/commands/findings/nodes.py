@@ -16,18 +16,16 @@ from oxide_components.cluster.identity.protections import has_encryption_setting
 from oxide_components.cluster.machine_config.secret_drift import drift, drift_fix, secrets_patch
 from oxide_components.cluster.machine_config.volume_changes import encrypted_volumes
 from oxide_components.cluster.nodes.unreachable import boot_menu_advice
-from oxide_components.cluster.state.clusters import preview_needs_api
 from oxide_components.cluster.state.records import (
     AutoscaledPoolRecord,
     ConfigCheckRecord,
     FirewallRecord,
     IdentityRecord,
 )
+from oxide_components.commands.firewall.way_back import firewall_update, way_back
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
 from oxide_components.common.facts.firewall_rules import (
-    OPEN_FIREWALL,
-    OPEN_FIREWALL_WITH_CHARTS,
     covers_port,
 )
 from oxide_components.common.facts.naming import LABEL_CONFIG, LABEL_POOL, is_dns_name
@@ -50,10 +48,18 @@ def access_findings(survey: Survey) -> Iterator[Finding]:
     if survey.is_reachable or not running:
         return
     admitted = survey.cluster.admin_cidrs
-    open_it = f"`{OPEN_FIREWALL}`"
-    if preview_needs_api(survey.cluster.state):
-        open_it = f"`{OPEN_FIREWALL_WITH_CHARTS}`"
-    if lost := _lost_admin_cidrs(survey):
+    state = survey.cluster.state
+    open_it = firewall_update(state)
+    if survey.cluster.has_private_access:
+        fix = way_back(state, has_control_planes=survey.cluster.has_own_control_planes)
+        yield Finding(
+            "control planes",
+            "do not answer at their private addresses. api.access is private, so your VPN is "
+            "probably not connected",
+            f"connect your VPN. If it is down, {fix}",
+            Severity.UNKNOWN,
+        )
+    elif lost := _lost_admin_cidrs(survey):
         problem = f"was changed outside Pulumi, and no longer allows {listed(lost)} to reach the Talos API"
         step = f"run {open_it.replace('--target', '--refresh --target')}"
         yield Finding("firewall", problem, step, Severity.UNKNOWN)
@@ -325,7 +331,7 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
     stopped = {node.name for node in survey.nodes if node.is_stopped}
     for node in (endpoint for endpoint in control_planes if endpoint.name not in stopped):
         yield (
-            node.public_address,
+            node.address,
             (node.name, f"look at `talosctl -n {node.private_address} dmesg`"),
         )
     if not survey.servers:
@@ -335,8 +341,8 @@ def _owners(survey: Survey) -> Iterator[tuple[str, tuple[str, str]]]:
         net = balancer.public_net
         addresses = [net.ipv4.ip, net.ipv6.ip] if net.enabled else []
         # If the load balancer has no public interface, check its private IPs only if the control
-        # planes have no public IPs either. Otherwise this machine may be outside the private
+        # planes are reached at theirs too. Otherwise this machine may be outside the private
         # network.
-        if net.enabled or not any(node.is_public for node in control_planes):
+        if net.enabled or all(node.address == node.private_address for node in control_planes):
             addresses += [link.ip for link in balancer.private_net or ()]
         yield from ((address, (f"load balancer {balancer.name}", step)) for address in addresses)

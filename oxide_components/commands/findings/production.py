@@ -99,11 +99,13 @@ def _access(cluster: RecordedCluster) -> Iterator[tuple[str, str]]:
         yield "adminCidrs not set", f"add your office or VPN to this list, and {_run(command)}"
     if everyone := [cidr for cidr in cidrs if ip_network(cidr, strict=False).prefixlen == 0]:
         yield "open APIs", f"replace {listed(everyone)} in adminCidrs with your own CIDRs"
-    addresses = [endpoint.public_address for endpoint in cluster.control_planes]
+    addresses = [endpoint.address for endpoint in cluster.control_planes]
     kubeconfig = cluster.outputs["kubeconfig"]
     direct = set(map(server_url, addresses))
     if kubeconfig and len(addresses) > 1 and direct.issuperset(credentials(kubeconfig).servers):
         step = f"set apiHostname to a DNS name for {listed(addresses)}, or set api.loadBalancer"
+        if cluster.has_private_access:
+            step = "set api.loadBalancer to private"
         yield "no API endpoint", step
 
 

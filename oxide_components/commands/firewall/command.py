@@ -3,24 +3,30 @@
 import sys
 import time
 from collections.abc import Iterable
-
-from hcloud.servers import BoundServer
+from dataclasses import replace
 
 from oxide_components.clients.hetzner.api import HetznerError, explained
 from oxide_components.cluster.hetzner import outside_firewalls
 from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 from oxide_components.cluster.identity.admin_address import own_address
+from oxide_components.cluster.state.clusters import form_of
+from oxide_components.cluster.state.recorded_access import is_private
+from oxide_components.cluster.state.records import IdentityRecord, RosterRecord
 from oxide_components.commands.advice import for_stack
-from oxide_components.commands.state.stack import PulumiCli
+from oxide_components.commands.state.stack import PulumiCli, initial_state
 from oxide_components.common.facts.hetzner_limits import MAX_FIREWALLS_PER_SERVER
 from oxide_components.common.process.progress import comes_true
 from oxide_components.errors import OxideError, listed, utc_time
+from oxide_components.settings.argument_messages import with_arguments
 
 from .projects import StackProject, projects_of
+from .way_back import way_back
 
 
 def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
-    projects = projects_of(pulumi)
+    projects = _without_private_clusters(pulumi, projects_of(pulumi))
+    if not projects:
+        return
     address = address or _looked_up("pass it with --address")
     for project in projects:
         project.require_own_token()
@@ -34,6 +40,31 @@ def open_firewall(pulumi: PulumiCli, address: str | None, hours: float) -> None:
         _report_reach(firewalls, address)
     print(for_stack(f"To end the access, run `{access.close_command}`.", pulumi.stack))
     print(f"After {utc_time(access.expiry)}, the next update, open or close removes it.")
+
+
+def _without_private_clusters(
+    pulumi: PulumiCli, projects: list[StackProject]
+) -> list[StackProject]:
+    """Print the way back for clusters with private access. CI jobs in their VPN run `open` too."""
+    state = initial_state(pulumi)
+    private = [name for name in state.cluster_names if is_private(state, name)]
+    for name in private:
+        own = state.of_cluster(name)
+        fix = way_back(state, has_control_planes=bool(own.of(IdentityRecord)))
+        text = (
+            f"warning: nothing was opened for {name}, because api.access is private. Connect your "
+            f"VPN. If it is down, {fix}. If adminCidrs does not include your IP address, run "
+            "`oxide firewall open` again before the last step."
+        )
+        text = with_arguments(text, form_of(state, own.first(RosterRecord)))
+        print(for_stack(text, pulumi.stack), file=sys.stderr)
+    remaining = []
+    for project in projects:
+        public = set(project.firewalls.clusters).difference(private)
+        if public or not project.firewalls.clusters:
+            firewalls = replace(project.firewalls, clusters=public)
+            remaining.append(replace(project, firewalls=firewalls))
+    return remaining
 
 
 def _report_reach(firewalls: TemporaryFirewalls, address: str) -> None:
@@ -128,7 +159,8 @@ def _await_applied(firewalls: TemporaryFirewalls, access: Access) -> None:
     id_ = access.firewall.id
 
     def is_applied() -> bool:
-        statuses = {server.name: _statuses(server) for server in firewalls.control_planes()}
+        servers = firewalls.control_planes()
+        statuses = {server.name: outside_firewalls.statuses(server) for server in servers}
         for name, status in statuses.items():
             if id_ not in status and len(status) >= MAX_FIREWALLS_PER_SERVER:
                 access.remove()
@@ -140,10 +172,6 @@ def _await_applied(firewalls: TemporaryFirewalls, access: Access) -> None:
             f"Hetzner has not applied firewall {access.firewall.name} to all control planes yet. "
             f"Run the same command again, or `{access.close_command}`"
         )
-
-
-def _statuses(server: BoundServer) -> dict[int, str]:
-    return {link.firewall.id: link.status for link in server.public_net.firewalls or ()}
 
 
 def _no_room(server: str, others: list[Access]) -> OxideError:

@@ -34,7 +34,7 @@ from oxide_components.commands.survey.outdated_workers import (
     RunningNode,
     has_booted_since,
 )
-from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.nodes import Endpoint, access_condition
 from oxide_components.common.process.progress import (
     WaitTimeoutError,
     log_progress,
@@ -79,7 +79,7 @@ def check_talos_api(cluster: RecordedCluster) -> None:
     if reasons and all(reasons):
         raise OxideError(
             f"no control plane's Talos API answers ({reasons[0]}), so no worker can be rebooted. "
-            "Nothing was changed. If adminCidrs does not include this machine's IP address, run "
+            f"Nothing was changed. Check that {access_condition(cluster.control_planes)}, or run "
             "`oxide firewall open`. Otherwise `oxide diagnose` shows the cause"
         )
 

@@ -19,6 +19,7 @@ from oxide_components.cluster.nodes.roster_props import RosterProps
 from oxide_components.cluster.run_data.handovers import Handovers
 from oxide_components.cluster.state.accounts import Accounts
 from oxide_components.cluster.state.clusters import form_of, require_cluster, uid_of
+from oxide_components.cluster.state.recorded_access import is_private
 from oxide_components.cluster.state.records import (
     BootstrapRecord,
     NodeConfigRecord,
@@ -32,6 +33,7 @@ from oxide_components.cluster.state.state import State
 from oxide_components.commands.state.stack import PulumiCli, accounts_of, exported
 from oxide_components.common.facts.certificates import has_expired
 from oxide_components.common.facts.naming import ROLE_CONTROL_PLANE
+from oxide_components.common.facts.nodes import access_condition, with_access
 from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError, listed
 from oxide_components.settings.argument_messages import with_arguments
@@ -85,7 +87,7 @@ class _TargetFinder:
             fix = RESTORE if self._is_bootstrapped(cluster.cluster_name) else DESTROY
             text = (
                 f"{name} cannot be replaced, because no control plane answers. Nothing was changed. "
-                "Check that your IP address is in adminCidrs. If Hetzner's console shows that no "
+                f"Check that {access_condition(cluster.control_planes)}. If Hetzner's console shows that no "
                 f"control plane boots, {fix}"
             )
             raise OxideError(with_arguments(text, form_of(self._state, roster)))
@@ -152,9 +154,9 @@ class _TargetFinder:
             if endpoint.name in servers and servers[endpoint.name].status != "off"
         ]
         endpoints = {endpoint.name: endpoint for endpoint in (*running, *cluster.control_planes)}
-        cluster = replace(
-            cluster, run=run, control_planes=[endpoints[node] for node in sorted(endpoints)]
-        )
+        in_order = (endpoints[node] for node in sorted(endpoints))
+        reachable = with_access(in_order, is_private=is_private(self._state, name))
+        cluster = replace(cluster, run=run, control_planes=reachable)
         with cluster.locked() as talosctl:
             kubeconfig = fetched_kubeconfig(talosctl, cluster, servers)
         return replace(cluster, kubeconfig=kubeconfig), servers

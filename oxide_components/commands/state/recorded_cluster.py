@@ -7,12 +7,14 @@ from oxide_components.cluster.addons.addon_guard import CLOUD_CONTROLLER
 from oxide_components.cluster.nodes.recorded_nodes import recorded_nodes
 from oxide_components.cluster.rotation.recorded_keyring import current_outputs, keyring_of
 from oxide_components.cluster.state.clusters import (
+    cluster_name_in,
     form_of,
     outputs_of,
     require_cluster,
     unexported_outputs,
 )
 from oxide_components.cluster.state.last_update import LastUpdate
+from oxide_components.cluster.state.recorded_access import is_private
 from oxide_components.cluster.state.records import (
     ApiGateRecord,
     FirewallRecord,
@@ -24,7 +26,7 @@ from oxide_components.cluster.state.records import (
 )
 from oxide_components.cluster.state.servers import server_ids
 from oxide_components.commands.advice import for_stack
-from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.nodes import Endpoint, with_access
 from oxide_components.errors import Form, OxideError
 from oxide_components.settings.argument_messages import with_arguments
 from oxide_components.settings.schema.charts import CloudController
@@ -44,9 +46,10 @@ class RecordedCluster:
         """The whole stack, with decrypted secrets."""
         self.outputs = current_outputs(self.state, outputs)
         self.join: Mapping[str, Any] = outputs.get("join") or {}
-        self.name: str = self.join.get("name") or next(iter(self.state.cluster_names), "")
+        self.name = cluster_name_in(self.state, outputs)
         self.own = self.state.of_cluster(self.name)
         """The resources that Oxide's components declare for this cluster."""
+        self.has_private_access = is_private(self.state, self.name)
         self.keyring = keyring_of(self.state, outputs)
         """The CAs of the latest rotation, with the old CAs until it ends. None if never rotated."""
         self.identity = self.own.first(IdentityRecord) or IdentityRecord({})
@@ -61,7 +64,7 @@ class RecordedCluster:
     @property
     def control_planes(self) -> list[Endpoint]:
         """A stack that has only a `WorkerPool` gets its control planes from the pool's `join`."""
-        return [
+        endpoints = [
             Endpoint(
                 name=node.name,
                 private_address=node.private_address,
@@ -70,6 +73,7 @@ class RecordedCluster:
             for node in self.nodes
             if node.is_control_plane and node.private_address
         ] or [*roster.control_planes for roster in self.own.of(RosterRecord)]
+        return with_access(endpoints, is_private=self.has_private_access)
 
     @property
     def has_own_control_planes(self) -> bool:
@@ -91,6 +95,8 @@ class RecordedCluster:
     @property
     def admin_cidrs(self) -> list[str]:
         """Prefer the firewalls in the state, because a failed run does not update the outputs."""
+        if self.has_private_access:
+            return []
         cidrs = [*firewall.admin_cidrs for firewall in self.own.of(FirewallRecord)]
         return list(dict.fromkeys(cidrs)) or self.outputs.get("adminCidrs") or []
 

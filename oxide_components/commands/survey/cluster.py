@@ -126,7 +126,7 @@ class Survey:
     @property
     def is_reachable(self) -> bool:
         """Whether a node responds. The load balancer does not count: it may be open to everyone."""
-        own = {endpoint.public_address for endpoint in self.cluster.control_planes}
+        own = {endpoint.address for endpoint in self.cluster.control_planes}
         return any(urlsplit(server).hostname in own for server in self.ready_api_servers) or any(
             node.observed.talos_version for node in self.nodes
         )
@@ -213,7 +213,7 @@ class Survey:
                 failed = [
                     endpoint.name
                     for endpoint in control_planes
-                    if errors.get(server_url(endpoint.public_address))
+                    if errors.get(server_url(endpoint.address))
                 ]
                 # A hanging etcd member can have used up the time of the first client.
                 kubeconfig = self.cluster.outputs["kubeconfig"]

@@ -67,6 +67,8 @@ The end of the description of each rule for `current` in `adminCidrs`.
 Never reword this or `FOR_ADMINISTRATORS`: a rule has no labels, so stored rules are found by them.
 """
 
+FOR_APIS: Final = (FOR_ADMINISTRATORS, FOR_CURRENT)
+
 OPEN_FIREWALL: Final = "pulumi up --target '**Firewall**'"
 """The command that updates only the firewalls. It works even if the cluster is unreachable."""
 
@@ -115,6 +117,12 @@ class Rule:
         """
         return max(1, len(self.source_ips) + len(self.destination_ips))
 
+
+PLACEHOLDER: Final = Rule("in", "icmp", "", ("192.0.2.0/32",), "Placeholder for private access")
+"""
+Admits nobody, and takes the place of the administrators' rules: the hcloud provider never removes
+a firewall's last rules. Its description also tells other stacks that the access is private.
+"""
 
 _APIS: Final = {
     "controlPlane": {KUBERNETES_API_PORT: "Kubernetes API", TALOS_API_PORT: "Talos API"},
@@ -166,8 +174,12 @@ def with_current(role: str, rules: Sequence[Rule], current: str) -> list[Rule]:
         for port, name in _APIS[role].items()
         if not is_allowed(port)
     ]
-    # Drop rules without CIDRs, which remain if `current` is the only entry of adminCidrs.
-    return [*(rule for rule in rules if rule.source_ips or rule.destination_ips), *added]
+    return [*without_empty(rules), *added]
+
+
+def without_empty(rules: Iterable[Rule]) -> list[Rule]:
+    """Drop the rules for administrators if these have no CIDRs."""
+    return [rule for rule in rules if rule.source_ips or rule.destination_ips]
 
 
 def normalise(cidrs: Iterable[str]) -> tuple[str, ...]:

@@ -66,6 +66,8 @@ upgrade.
 """
 LABEL_KUBERNETES_ATTEMPT: Final = "oxide/kubernetes-upgrade"
 """The Hetzner label on control plane servers that holds the version of an unfinished upgrade."""
+LABEL_INTERIM: Final = "oxide/interim"
+"""Marks the firewall that keeps the APIs open during the switch to private access."""
 LABEL_RESTORE: Final = "oxide/restored-at"
 """The Hetzner label on control plane servers that holds the time of the last restore of etcd."""
 LABEL_RECONNECTED: Final = "oxide/reconnected"

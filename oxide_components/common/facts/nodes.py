@@ -1,8 +1,8 @@
 """Data classes for a cluster's desired nodes and its control plane endpoints."""
 
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field, replace
 
 from .naming import CONTROL_PLANE_POOL
 
@@ -15,15 +15,44 @@ class Endpoint:
     private_address: str
     """The static IP address in the cluster's private network."""
     public_address: str
-    """
-    The IP address at which Oxide calls the control plane's APIs. This is the private address if the
-    node has no public one.
-    """
+    """The private address if the node has no public one."""
+    has_private_access: bool = False
+    """Whether `api.access` closes the APIs at the public address."""
+
+    @property
+    def address(self) -> str:
+        """The IP address at which Oxide and the user call the control plane's APIs."""
+        return self.private_address if self.has_private_access else self.public_address
 
     @property
     def is_public(self) -> bool:
-        """Whether the control plane is reached at a public IP address."""
+        """Whether the control plane has a public IP address."""
         return self.public_address != self.private_address
+
+
+def has_private_access(control_planes: Iterable[Endpoint]) -> bool:
+    return any(endpoint.has_private_access for endpoint in control_planes)
+
+
+def with_access(control_planes: Iterable[Endpoint], *, is_private: bool) -> list[Endpoint]:
+    return [replace(endpoint, has_private_access=is_private) for endpoint in control_planes]
+
+
+def unused_addresses(control_planes: Iterable[Endpoint]) -> dict[str, str]:
+    """Map each control plane's address that is not in use to the one that is."""
+    return {
+        address: node.address
+        for node in control_planes
+        for address in (node.public_address, node.private_address)
+        if address != node.address
+    }
+
+
+def access_condition(control_planes: Iterable[Endpoint]) -> str:
+    """Return what this machine needs to reach the APIs, to follow the words "check that"."""
+    if has_private_access(control_planes):
+        return "your VPN is connected, because api.access is private"
+    return "your IP address is in adminCidrs"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -156,7 +156,7 @@ class ControlPlaneSettings(TypedDict, total=False):
     api_hostname: Input[str] | None
     """
     DNS name of the Kubernetes API for external clients, such as `api.example.com`. It is added to
-    the certificates and used in the kubeconfig. Default: none.
+    the certificates, and used in the kubeconfig unless `api_access` is `private`. Default: none.
     """
     addons: AddonsDict
     """
@@ -173,6 +173,12 @@ class ControlPlaneSettings(TypedDict, total=False):
     """
     Whether `pulumi destroy` also deletes the Hetzner volumes of PVCs. Run `pulumi up` after you
     change it and before the destroy. Default: `false`.
+    """
+    api_access: Literal["public", "private"] | None
+    """
+    How you reach the Kubernetes and Talos APIs. `public` uses the public IP addresses, which the
+    firewalls open to `admin_cidrs` of the Firewall. `private` closes them and uses the private IP
+    addresses, so you need a VPN. Default: `public`.
     """
     load_balancer: Literal["none", "private", "public"] | None
     """
@@ -235,7 +241,8 @@ class FirewallSpec(TypedDict, total=False):
     IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control
     planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or `current`
     for the public IPv4 address of the machine that runs `pulumi up`. Default: your public IP
-    address at the time the cluster was created.
+    address at the time the cluster was created. Not used while `api_access` of the ControlPlane is
+    `private`.
     """
     allow_public_api: bool | None
     """

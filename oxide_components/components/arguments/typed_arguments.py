@@ -287,8 +287,14 @@ class NetworkDict(TypedDict, total=False):
 
 
 class ApiDict(TypedDict, total=False):
-    """Access to the Kubernetes API from outside the cluster."""
+    """Access to the Kubernetes and Talos APIs from outside the cluster."""
 
+    access: Literal["public", "private"] | None
+    """
+    How you reach the Kubernetes and Talos APIs. `public` uses the public IP addresses, which the
+    firewalls open to `admin_cidrs`. `private` closes them and uses the private IP addresses, so you
+    need a VPN. Default: `public`.
+    """
     load_balancer: Literal["none", "private", "public"] | None
     """
     Load balancer in front of the Kubernetes API: `none`, `private` (reachable only in the cluster's
@@ -654,12 +660,12 @@ class ClusterDict(TypedDict, total=False):
     IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control
     planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or `current`
     for the public IPv4 address of the machine that runs `pulumi up`. Default: your public IP
-    address at the time the cluster was created.
+    address at the time the cluster was created. Not used while `api.access` is `private`.
     """
     api_hostname: Input[str] | None
     """
     DNS name of the Kubernetes API for external clients, such as `api.example.com`. It is added to
-    the certificates and used in the kubeconfig.
+    the certificates, and used in the kubeconfig unless `api.access` is `private`.
     """
     addons: AddonsDict
     """
@@ -681,7 +687,7 @@ class ClusterDict(TypedDict, total=False):
     network: NetworkDict
     """The private network, and the public IP addresses of the nodes."""
     api: ApiDict
-    """Access to the Kubernetes API from outside the cluster."""
+    """Access to the Kubernetes and Talos APIs from outside the cluster."""
     firewall: FirewallDict
     """Firewall rules in addition to those for the Kubernetes and Talos APIs."""
     talos: TalosDict

@@ -6,26 +6,32 @@ from typing import cast
 
 import pulumi
 
-from oxide_components.cluster.identity.admin_address import current_cidr
+from oxide_components.clients.hetzner import api
+from oxide_components.cluster.hetzner.project import Project
+from oxide_components.cluster.identity.admin_address import current_cidr, detect_admin_cidrs
 from oxide_components.cluster.identity.temporary_address import lasting_cidr
 from oxide_components.common.facts.firewall_rules import normalise
+from oxide_components.common.mocked import is_offline
 from oxide_components.components.api_load_balancer import ApiLoadBalancer
 from oxide_components.components.servers.image_selection import NO_IMAGE, Images, given_images
 from oxide_components.engine.component import (
     child_options,
     computed,
+    none_if_unknown,
     unknown_if_skipped,
     with_run_error,
 )
 from oxide_components.engine.options import is_protected
 from oxide_components.engine.properties import cast_input
 from oxide_components.engine.wording import worded
+from oxide_components.errors import OxideError
 from oxide_components.provider.hetzner.image_resource import TalosImage, TalosImageProps
 from oxide_components.provider.hetzner.ssh_key import SshKey, SshKeyProps
 from oxide_components.settings.checks.exposure import NO_LOAD_BALANCER
 from oxide_components.settings.cluster_config import ClusterConfig
 from oxide_components.settings.outputs import hetzner_labels, input_of
 from oxide_components.settings.pool_layout import groups
+lazy from oxide_components.cluster.hetzner.interim_firewall import lacks_interim, open_firewalls
 
 from . import resource_args
 from .context import Assembly
@@ -35,11 +41,15 @@ from .rotation import Rotation
 def declare_firewalls(cluster: Assembly) -> pulumi.Input[Sequence[str]]:
     """Return the CIDRs that can reach the APIs."""
     config = cluster.config
+    if config.has_private_access:
+        return _declare_closed_firewalls(cluster)
     # Prefer the CIDRs from the settings, which are known in every preview. The autodetected CIDRs
     # are not known before the `ClusterIdentity` has stored them.
-    fixed: pulumi.Input[Sequence[str]] = cluster.identity.admin_cidrs
+    fixed: pulumi.Input[Sequence[str]]
     if config.given("admin_cidrs"):
         fixed = input_of(config, lambda resolved: resolved.fixed_admin_cidrs)
+    else:
+        fixed = _detected_cidrs(cluster)
 
     def look_up(resolved: ClusterConfig) -> str:
         if not resolved.allows_current:
@@ -52,6 +62,38 @@ def declare_firewalls(cluster: Assembly) -> pulumi.Input[Sequence[str]]:
     if cluster.firewall:
         cluster.firewall.declare(config, fixed, current)
     return computed(_with_current, fixed, current) if current else fixed
+
+
+def _declare_closed_firewalls(cluster: Assembly) -> Sequence[str]:
+    def would_close_at_once() -> bool:
+        """A targeted way back leaves the identity private, so its record is not enough."""
+        if pulumi.runtime.is_dry_run() or is_offline():
+            return False
+        client = api.client(cluster.account.with_environment())
+        return lacks_interim(open_firewalls(Project(cluster.config.cluster_name, client)))
+
+    def no_cidrs(is_checked: bool) -> Sequence[str]:
+        if not is_checked or would_close_at_once():
+            raise OxideError(
+                "oxide:api.access: private: the switch needs the whole update, which checks that "
+                "this machine reaches the private network. Run `pulumi up` without --target"
+            )
+        return ()
+
+    checked = with_run_error(no_cidrs, cluster.control_plane)
+    if cluster.firewall:
+        cluster.firewall.declare(
+            cluster.config, cluster.identity.has_private_access.apply(checked), ""
+        )
+    return []
+
+
+def _detected_cidrs(cluster: Assembly) -> pulumi.Output[Sequence[str]]:
+    """Detect them here on the way back from private access, whose `--target` skips the identity."""
+    identity = cluster.identity
+    detected = with_run_error(detect_admin_cidrs, cluster.control_plane)
+    was_private = none_if_unknown(identity.has_private_access)
+    return was_private.apply(lambda is_skipped: detected() if is_skipped else identity.admin_cidrs)
 
 
 def _with_current(fixed: Sequence[str], current: str) -> Sequence[str]:

@@ -45,7 +45,7 @@ def set_outputs(
         # Pulumi sorts the outputs by name, so this one is shown last.
         "whatNext": with_removals(what_next(plane.kubeconfig), plane.roster.to_remove),
     }
-    if config.given("admin_cidrs") is None:
+    if resource_args.detects_admin_cidrs(config):
         account = cluster.account.with_environment()
         temporary = partial(temporary_cidrs, account, stack_label(), config.cluster_name)
         warn_of_new_address(cluster.identity.admin_cidrs, temporary, config.form)

@@ -62,14 +62,19 @@ def identity(config: ClusterConfig, profiles: pulumi.Input[str]) -> IdentityProp
         kubernetes_version=config.kubernetes_version,
         cilium_version=config.cilium.version,
         untested_versions=config.rollout.untested_versions,
-        detect_admin_cidrs=config.given("admin_cidrs") is None,
-        allows_current=_allows_current(config),
+        has_private_access=config.has_private_access,
+        detect_admin_cidrs=detects_admin_cidrs(config),
+        allows_current=_allows_current(config) and not config.has_private_access,
         generation=generation if (generation := config.credentials.generation) > 1 else None,
         secrets_file=config.backup.secrets_file,
         fixed_addresses=_fixed_addresses(config),
         gateway_api=cast_input(config.stored("cilium", crds)) if config.cilium.gateway_api else "",
         node_profiles=cast_input(profiles),
     )
+
+
+def detects_admin_cidrs(config: ClusterConfig) -> bool:
+    return config.given("admin_cidrs") is None and not config.has_private_access
 
 
 def _allows_current(config: ClusterConfig) -> bool:

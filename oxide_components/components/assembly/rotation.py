@@ -56,6 +56,7 @@ class Rotation:
         first = recorded.apply(lambda generation: int(generation or 1))
         self._props = props = AuthoritiesProps(
             cluster_name=config.cluster_name,
+            has_private_access=config.has_private_access,
             generation=config.credentials.generation,
             first_generation=cast_input(first),
             original=cast_input(original.apply(_authorities_of)),

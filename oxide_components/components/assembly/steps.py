@@ -12,6 +12,7 @@ import pulumi
 from oxide_components.components.rolling_update import deferred_configs
 
 from . import foundation, identity, in_cluster, nodes, resource_args
+from .access_closing import declare_access_closing
 from .context import Assembly
 from .destroy_steps import declare_destroy_guard
 from .outputs import set_outputs
@@ -61,7 +62,8 @@ def declare_cluster(
 
     last = [*updated, *addons, versions, cilium]
     rotation_pass = nodes.declare_rotation_pass(cluster, after=last)
-    guard = declare_destroy_guard(cluster, after=[*last, *rotation_pass])
+    closing = declare_access_closing(cluster, after=[*last, *rotation_pass])
+    guard = declare_destroy_guard(cluster, after=[*last, *rotation_pass, *closing])
     in_cluster.offer_to_applications(cluster, updates=[*updated, *rotation_pass], last=guard)
     log_warnings(cluster, last=guard)
     set_outputs(cluster, versions, after=updated, last=guard)

@@ -110,7 +110,9 @@ class ApiGateLifeCycle(LifeCycle[ApiGateProps]):
             is_due = props.has_unsettled_restore or restore != props.refreshed_restores
             if is_due and first_ready(api, api.servers):
                 props = replace(props, has_unsettled_restore=bool(restore_refusal(props)) or None)
-            if why := api.not_ready_reason(server := props.serving or api.servers[0]):
+            # With one control plane, `serving` keeps the address of the creation.
+            server = next((url for url in api.servers if url == props.serving), api.servers[0])
+            if why := api.not_ready_reason(server):
                 if not (props.can_fail_over and props.serving):
                     log_warning(props.urn, _CANNOT_REFRESH.format(server=server, why=why))
                 return replace(props, was_down=True)

@@ -24,7 +24,7 @@ from oxide_components.clients.hetzner.api import HetznerError
 from oxide_components.cluster.bootstrap.bootstrap_props import BootstrapProps
 from oxide_components.cluster.hetzner.attachment import attached
 from oxide_components.cluster.nodes.connection import DESTROY, missing_images_advice
-from oxide_components.common.facts.nodes import Endpoint
+from oxide_components.common.facts.nodes import Endpoint, access_condition, has_private_access
 from oxide_components.common.process.progress import log_info, log_progress, log_warning, wait_until
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known
@@ -249,9 +249,7 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
 
     def hint() -> str:
         is_reachable = answers or any(map(is_refused, errors.values()))
-        lockout = (
-            _MAYBE_LOCKED_OUT if props.control_planes[0].is_public and not is_reachable else ""
-        )
+        lockout = "" if is_reachable else _lockout_advice(props.control_planes)
         silent = [node.name for node in props.control_planes if node.name not in answers]
         return _boot_advice(props, silent, lockout) if is_new else lockout
 
@@ -259,6 +257,12 @@ def _find_data_holder(talosctl: Talosctl, props: BootstrapProps, *, is_new: bool
         "the control planes", props.urn, BOOT_TIMEOUT, unreachable_reason, interval=1, hint=hint
     )
     return next((name for name in answers if answers[name]), None)
+
+
+def _lockout_advice(nodes: Sequence[Endpoint]) -> str:
+    if has_private_access(nodes):
+        return f". If they are running, check that {access_condition(nodes)}"
+    return _MAYBE_LOCKED_OUT if nodes[0].is_public else ""
 
 
 def _boot_advice(props: BootstrapProps, silent: Sequence[str], lockout: str) -> str:

@@ -21,9 +21,14 @@ from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.resource import Resource
 from oxide_components.settings.safe_defaults import SAFE_DEFAULTS
 lazy from oxide_components.clients.talos.talosctl import client_problem
+lazy from oxide_components.cluster.hetzner.interim_firewall import (
+    add_interim_firewall,
+    remove_interim_firewall,
+)
 lazy from oxide_components.cluster.hetzner.placeholder_key import remove_ssh_key
 lazy from oxide_components.cluster.hetzner.project import Project
 lazy from oxide_components.cluster.hetzner.temporary_access import TemporaryFirewalls
+lazy from oxide_components.cluster.identity import access_switch
 lazy from oxide_components.cluster.identity.admin_address import (
     closed_firewall_warning,
     detect_admin_cidrs,
@@ -93,6 +98,10 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
                 standalone_refusal(news.urn) or taken_refusal(news.run, news.cluster_name)
             )
         reasons.append(detection_refusal(olds, news))
+        if news.has_private_access and not any(reasons):
+            reasons.append(access_switch.closing_refusal(olds, news))
+        elif olds and olds.has_private_access and not news.has_private_access:
+            log_info(news.urn, access_switch.REOPENING)
         reasons += [*address_conflicts(olds, news), gateway_api_refusal(olds, news)]
         return list(filter(None, reasons))
 
@@ -108,20 +117,20 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         # `read` gets `allows_current` from the stored outputs, which only an update changes.
         is_toggled = olds.allows_current != news.allows_current
         is_incomplete = not olds.uid or olds.safe_defaults != news.safe_defaults
-        return olds.versions != news.versions or lacks_address or is_toggled or is_incomplete
+        if olds.versions != news.versions or lacks_address or is_toggled or is_incomplete:
+            return True
+        if olds.has_private_access != news.has_private_access:
+            return True
+        # A targeted update can have opened the firewalls without this resource.
+        return news.has_private_access and news.run.is_update and access_switch.is_open(news)
 
     def previewed(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
-        return replace(news, admin_cidrs=olds.admin_cidrs, uid=olds.uid)
+        # The way back from private access must detect the address anew.
+        admin_cidrs = () if news.has_private_access else olds.admin_cidrs
+        return replace(news, admin_cidrs=admin_cidrs, uid=olds.uid)
 
     def create(self, props: IdentityProps) -> IdentityProps:
-        recorded = _recorded(props)
-        if recorded.admin_cidrs:
-            log_info(
-                props.urn,
-                f"the firewall allows your address: {', '.join(recorded.admin_cidrs)}. To allow "
-                "other addresses too, list both them and your address in adminCidrs",
-            )
-        return recorded
+        return _recorded(props)
 
     def read(self, props: IdentityProps) -> IdentityProps:
         """Warn if the firewall blocks this machine, because a refresh cannot apply `current`."""
@@ -134,7 +143,11 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
         return props
 
     def delete(self, props: IdentityProps) -> None:
-        """Delete what the state lacks: temporary access, and a killed run's snapshots and key."""
+        """Delete what the state lacks: extra firewalls, and a killed run's snapshots and key."""
+        if props.access == "public":
+            remove_interim_firewall(
+                Project(props.cluster_name, client(props.run.account), props.uid)
+            )
         remove_snapshots(props.run.account, props.cluster_name, uid=props.uid, urn=props.urn)
         remove_ssh_key(props.run.account, props.cluster_name, props.uid)
         stack = stack_label_in(props.urn)
@@ -142,7 +155,10 @@ class ClusterIdentityLifeCycle(LifeCycle[IdentityProps]):
 
     def update(self, olds: IdentityProps, news: IdentityProps) -> IdentityProps:
         """Store the new versions, and values such as the uid that an earlier release lacked."""
-        return _recorded(self.previewed(olds, news))
+        recorded = _recorded(self.previewed(olds, news))
+        if news.has_private_access:
+            add_interim_firewall(Project.of(news.run, news.cluster_name))
+        return recorded
 
 
 class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCycle):
@@ -166,6 +182,8 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
     The CIDRs of the operator's detected public IP addresses. Empty if they were never detected; see
     `detect_admin_cidrs`.
     """
+    has_private_access: pulumi.Output[bool]
+    """Whether the switch to `api.access: private` has passed its checks."""
     first_generation: pulumi.Output[float | None]
     """
     The value of the setting `credentials.generation` when the cluster was created. None if it was
@@ -186,7 +204,14 @@ class ClusterIdentity(Resource[IdentityProps], life_cycle=ClusterIdentityLifeCyc
 
 def _recorded(props: IdentityProps) -> IdentityProps:
     """Detect the admin CIDRs and generate the uid, once: the state then keeps both."""
-    admin_cidrs = props.admin_cidrs or (detect_admin_cidrs() if props.detect_admin_cidrs else ())
+    admin_cidrs = props.admin_cidrs or ()
+    if props.detect_admin_cidrs and not admin_cidrs:
+        admin_cidrs = detect_admin_cidrs()
+        log_info(
+            props.urn,
+            f"the firewall allows your address: {', '.join(admin_cidrs)}. To allow other addresses "
+            "too, list both them and your address in adminCidrs",
+        )
     uid = props.uid or secrets.token_hex(8)
     Handovers.of(props).record_uid(uid)
     return replace(props, admin_cidrs=admin_cidrs, uid=uid)

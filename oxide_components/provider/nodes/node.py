@@ -15,7 +15,7 @@ from oxide_components.cluster.hetzner.stock import refuse_unchecked_replacement
 from oxide_components.cluster.nodes.inputs import ChangeInputs, WantedSystem, node_inputs
 from oxide_components.cluster.nodes.node_info import NodeInfo
 from oxide_components.cluster.nodes.node_props import NodeProps
-from oxide_components.common.facts.nodes import recreation_command
+from oxide_components.common.facts.nodes import access_condition, recreation_command
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.compression import pack, unpack
 from oxide_components.engine.life_cycle import LifeCycle
@@ -334,7 +334,7 @@ def _refuse_erasure(props: NodeProps) -> None:
     except OxideError as error:
         raise OxideError(
             f"{name} keeps its server: Oxide cannot check it for local volumes ({error}). Check "
-            f"that your IP address is in adminCidrs. If the cluster is down, run {command}"
+            f"that {access_condition(props.control_planes)}. If the cluster is down, run {command}"
         ) from None
     if volumes := removal.local_data.volumes:
         raise OxideError(

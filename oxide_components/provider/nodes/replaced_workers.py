@@ -4,9 +4,10 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 from oxide_components.clients.kubernetes.api import QUICK_API_TIMEOUT, KubernetesApi
+from oxide_components.cluster.nodes.connection import with_current_access
 from oxide_components.cluster.nodes.inputs import DrainInputs
 from oxide_components.common.facts.naming import NODE_GROUP_LABEL, POOL_NODE_LABEL, ROLE_WORKER
-from oxide_components.common.facts.nodes import PlannedNode
+from oxide_components.common.facts.nodes import PlannedNode, access_condition
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.life_cycle import LifeCycle
 from oxide_components.engine.properties import is_known, record
@@ -73,6 +74,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
         """
         if not props.pool:
             return
+        props = with_current_access(props)
         pool = _whole_pool(props)
         try:
             remove_nodes(pool, props, recorded=props.control_planes)
@@ -85,7 +87,7 @@ class ReplacedWorkersLifeCycle(LifeCycle[ReplacedWorkersProps]):
             if running := _running_control_planes(props):
                 if props.run.is_update:
                     raise
-                raise OxideError(_locked_out_reason(running)) from None
+                raise OxideError(_locked_out_reason(props, running)) from None
             deletion_blocks.allow_deletion(props.run, (node.name for node in pool))
             log_warning(props.urn, f"deleting the pool's servers without a drain: {error}")
 
@@ -98,12 +100,13 @@ def _running_control_planes(props: ReplacedWorkersProps) -> list[str]:
     return [server.name for server in existing if server.status != "off"]
 
 
-def _locked_out_reason(control_planes: Sequence[str]) -> str:
+def _locked_out_reason(props: ReplacedWorkersProps, control_planes: Sequence[str]) -> str:
     commands = [f"`hcloud server poweroff {name}`" for name in control_planes]
     return (
         "The pool's servers were not deleted: the cluster does not answer, so Oxide cannot check "
-        "them for local volumes. If your IP address is not in adminCidrs, run `oxide firewall "
-        "open` in the cluster's stack, and destroy again. If the cluster is broken and you want "
+        f"them for local volumes. Check that {access_condition(props.control_planes)}, or run "
+        "`oxide firewall open` in the cluster's stack. Then run the same command again. "
+        "If the cluster is broken and you want "
         f"to destroy it too, first run {listed(commands)}"
     )
 

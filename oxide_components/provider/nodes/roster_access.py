@@ -1,22 +1,43 @@
-"""Closes the temporary access of `oxide firewall open` once it has expired."""
+"""Removes expired temporary access, and the interim firewall of a reverted `api.access`."""
+
+from contextlib import suppress
 
 from oxide_components.clients.hetzner import api
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.cluster.hetzner.ownership import stack_label_in
+from oxide_components.cluster.hetzner.project import Project
 from oxide_components.cluster.nodes.servers import Servers
+from oxide_components.common.facts.nodes import has_private_access
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.errors import OxideError
+lazy from oxide_components.cluster.hetzner.interim_firewall import (
+    has_reopened,
+    open_firewalls,
+    remove_interim_firewall,
+)
 lazy from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 
 
-def expired_access(cluster: ClusterAccess) -> list[Access]:
-    """Ask Hetzner only if a control plane has a second firewall. Empty if Hetzner is silent."""
+def _has_second_firewall(cluster: ClusterAccess) -> bool:
     servers = Servers(cluster)
     if not (cluster.run.is_update and servers.are_known()):
-        return []
+        return False
     names = {node.name for node in cluster.control_planes}
     networks = [server.public_net for name, server in servers.by_node().items() if name in names]
-    if not any(network and len(network.firewalls or ()) > 1 for network in networks):
+    return any(network and len(network.firewalls or ()) > 1 for network in networks)
+
+
+def _has_needless_interim(cluster: ClusterAccess) -> bool:
+    if has_private_access(cluster.control_planes) or not _has_second_firewall(cluster):
+        return False
+    with suppress(OxideError):
+        return has_reopened(open_firewalls(Project.for_preview(cluster.run, cluster.cluster_name)))
+    return False
+
+
+def expired_access(cluster: ClusterAccess) -> list[Access]:
+    """Empty if Hetzner is silent."""
+    if not _has_second_firewall(cluster):
         return []
     client = api.lookup_client(cluster.run.account)
     firewalls = TemporaryFirewalls(client, stack_label_in(cluster.urn), [cluster.cluster_name])
@@ -36,7 +57,7 @@ def announce_closing(cluster: ClusterAccess) -> bool:
             f"closes the expired temporary access of {access.address}. If you still need it, "
             "first run `oxide firewall open`",
         )
-    return bool(expired)
+    return bool(expired) or _has_needless_interim(cluster)
 
 
 def close_expired_access(cluster: ClusterAccess) -> None:
@@ -46,3 +67,8 @@ def close_expired_access(cluster: ClusterAccess) -> None:
             access.remove()
         except OxideError as error:
             log_warning(cluster.urn, f"{error}. To end the access, run `{access.close_command}`")
+    if _has_needless_interim(cluster):
+        try:
+            remove_interim_firewall(Project.of(cluster.run, cluster.cluster_name))
+        except OxideError as error:
+            log_warning(cluster.urn, str(error))

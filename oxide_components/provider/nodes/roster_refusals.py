@@ -171,10 +171,11 @@ def _bound_to_location(olds: RosterProps, news: RosterProps) -> list[PlannedNode
         if is_known(location := wanted.get(node.name, node.location)) and location != node.location
     ]
     endpoints = news.control_planes if is_known(news.control_planes) else olds.control_planes
+    addresses = [endpoint.public_address for endpoint in endpoints]
     kept = {
         endpoint.name
         for endpoint in olds.control_planes
-        if endpoint.is_public and endpoint in endpoints
+        if endpoint.is_public and endpoint.public_address in addresses
     }
     with_server = olds.with_server(moved)
     return [node for node in moved if node in with_server or node.name in kept]

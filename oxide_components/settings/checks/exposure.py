@@ -26,7 +26,16 @@ entry with n labels multiplies the number of rules by n + 1.
 
 
 def load_balancer_problems(settings: Settings) -> Iterator[Problem]:
-    if settings.api.load_balancer == PUBLIC and not settings.api.allow_public:
+    if settings.api.load_balancer == PUBLIC and settings.api.access == "private":
+        reason = (
+            "would keep the Kubernetes API open to the internet, although api.access is private. "
+            "Hetzner firewalls do not apply to load balancers"
+        )
+        fix = "use private, or set api.access to public"
+        yield Problem(
+            "api.loadBalancer", PUBLIC, reason, fix, correction=("api.loadBalancer", "private")
+        )
+    elif settings.api.load_balancer == PUBLIC and not settings.api.allow_public:
         reason = (
             "exposes the Kubernetes API to the internet, because Hetzner firewalls do not apply "
             "to load balancers"

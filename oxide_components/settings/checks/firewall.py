@@ -20,7 +20,11 @@ from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_P
 from oxide_components.errors import ATTENTION, WARNING, Problem
 from oxide_components.messages.redaction import show
 from oxide_components.settings.policy import never_failing
-from oxide_components.settings.schema.invalid_values import InvalidSettingError, until_invalid
+from oxide_components.settings.schema.invalid_values import (
+    InvalidSettingError,
+    known,
+    until_invalid,
+)
 lazy from oxide_components.settings.schema.settings import ExtraRule, Role, Settings
 
 _KEY: Final = "firewall.rules"
@@ -33,7 +37,7 @@ _DOCUMENTATION: Final = tuple(
 
 def admin_problems(settings: Settings) -> Iterator[Problem]:
     if settings.admin_cidrs is not None:
-        yield from admin_cidr_problems(
+        problems = admin_cidr_problems(
             # Replace `current` with an example IPv4 address, so that the other entries keep their
             # indexes.
             [_EXAMPLE if cidr == CURRENT else cidr for cidr in settings.admin_cidrs],
@@ -41,13 +45,20 @@ def admin_problems(settings: Settings) -> Iterator[Problem]:
             allow_public=bool(settings.api.given("allow_public")),
             public_nodes=settings.network.public_control_planes,
         )
+        # Errors count even while the list is not used, because it is the way back.
+        is_unused = known(lambda: settings.has_private_access, False)
+        for problem in problems:
+            if not (is_unused and problem.level in (WARNING, ATTENTION)):
+                yield problem
 
 
 @never_failing()
 def example_address_problems(settings: Settings) -> Iterator[Problem]:
     """Warn if only addresses from examples may reach the APIs, which are served over IPv4."""
     cidrs = settings.fixed_admin_cidrs
-    if settings.allows_current or not settings.network.public_control_planes:
+    if settings.allows_current or settings.has_private_access:
+        return
+    if not settings.network.public_control_planes:
         return
     if any(_range_problems("adminCidrs", cidrs)):
         return

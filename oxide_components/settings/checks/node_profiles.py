@@ -118,5 +118,7 @@ def node_profiles(settings: Settings) -> list[NodeProfile]:
 
 
 def _admin_cidrs(settings: Settings) -> tuple[str, ...]:
+    if settings.has_private_access:
+        return ()
     is_detected = settings.allows_current or settings.given("admin_cidrs") is None
     return settings.fixed_admin_cidrs + ((ANY_ADDRESS,) if is_detected else ())

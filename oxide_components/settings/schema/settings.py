@@ -141,8 +141,14 @@ class NetworkSettings(SettingsGroup):
 
 @dataclass(frozen=True, kw_only=True)
 class ApiSettings(SettingsGroup):
-    """Access to the Kubernetes API from outside the cluster."""
+    """Access to the Kubernetes and Talos APIs from outside the cluster."""
 
+    access: Literal["public", "private"] = "public"
+    """
+    How you reach the Kubernetes and Talos APIs. `public` uses the public IP addresses, which the
+    firewalls open to `adminCidrs`. `private` closes them and uses the private IP addresses, so you
+    need a VPN.
+    """
     load_balancer: Literal["none", "private", "public"] = "none"
     """
     Load balancer in front of the Kubernetes API: `none`, `private` (reachable only in the cluster's
@@ -449,12 +455,12 @@ class Settings(SettingsGroup):
     IP addresses and CIDRs that are allowed to reach the Kubernetes API (port 6443 of the control
     planes) and the Talos API (port 50000 of all nodes). Include your own IPv4 address, or `current`
     for the public IPv4 address of the machine that runs `pulumi up`. Default: your public IP
-    address at the time the cluster was created.
+    address at the time the cluster was created. Not used while `api.access` is `private`.
     """
     api_hostname: Annotated[kinds.HostName | None, INPUT] = None
     """
     DNS name of the Kubernetes API for external clients, such as `api.example.com`. It is added to
-    the certificates and used in the kubeconfig.
+    the certificates, and used in the kubeconfig unless `api.access` is `private`.
     """
     addons: Annotated[Addons, SECRET] = Addons()
     """
@@ -476,7 +482,7 @@ class Settings(SettingsGroup):
     network: NetworkSettings = NetworkSettings()
     """The private network, and the public IP addresses of the nodes."""
     api: ApiSettings = ApiSettings()
-    """Access to the Kubernetes API from outside the cluster."""
+    """Access to the Kubernetes and Talos APIs from outside the cluster."""
     firewall: FirewallSettings = FirewallSettings()
     """Firewall rules in addition to those for the Kubernetes and Talos APIs."""
     talos: Annotated[TalosSettings, SECRET] = TalosSettings()
@@ -525,6 +531,11 @@ class Settings(SettingsGroup):
     def control_plane_fallback_types(self) -> tuple[str, ...]:
         """The fallback server types that have the same CPU architecture as the control planes."""
         return alternatives(self.control_plane_server_type, self.fallback_server_types)
+
+    @property
+    def has_private_access(self) -> bool:
+        """Whether `api.access` closes the APIs at public IP addresses that the nodes have."""
+        return self.api.access == "private" and self.network.public_control_planes
 
     @property
     def fixed_admin_cidrs(self) -> tuple[str, ...]:

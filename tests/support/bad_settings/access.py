@@ -101,6 +101,14 @@ ROWS = [
         "api.allowPublic to true, or use private",
     ),
     Bad(
+        {"api.loadBalancer": "public", "api.allowPublic": True, "api.access": "private"},
+        "api.loadBalancer",
+        "public",
+        "although api.access is private",
+        "use private, or set api.access to public",
+    ),
+    Bad({"api.access": "vpn"}, "api.access", "vpn", "not a supported value", "public or private"),
+    Bad(
         {"api.loadBalancer": "yes"},
         "api.loadBalancer",
         "yes",

@@ -36,7 +36,7 @@ class Membership:
         """Return whether the node's etcd member is running and voting."""
         name = self.node.name
         address = self.node.private_address
-        via = self.staying[0].public_address
+        via = self.staying[0].address
         me = Endpoint(name=name, private_address=address, public_address=via)
         return not etcd.unhealthy_reasons(self.talosctl, [me])
 

@@ -16,6 +16,7 @@ from oxide_components.cluster.nodes.observer import Observer, Turn
 from oxide_components.cluster.nodes.polling import RESET_TIMEOUT, wait_for
 from oxide_components.cluster.nodes.user_conditions import wait_for_conditions
 from oxide_components.cluster.nodes.view import NodeView, Power
+from oxide_components.common.facts.nodes import access_condition
 from oxide_components.common.process.progress import comes_true, log_warning
 from oxide_components.errors import OxideError
 
@@ -89,8 +90,9 @@ def _await_recovery(node: ManagedNode, seconds: float) -> None:
     if not comes_true(has_recovered, DOWN_AFTER, interval=2) and _is_cut_off(node, container):
         raise OxideError(
             f"the Kubernetes API does not answer this machine, although Talos shows that etcd "
-            f"and the API server run on {node.name}. Check that adminCidrs and your network "
-            "allow TCP port 6443. If a setting has broken the API server, revert it, run "
+            f"and the API server run on {node.name}. Check that "
+            f"{access_condition(node.props.control_planes)}, and that your network "
+            "allows TCP port 6443. If a setting has broken the API server, revert it, run "
             f"`hcloud server poweroff {node.props.server_id}`, and then `pulumi up`"
         )
 

@@ -77,13 +77,11 @@ def _nodes_and_failing_apis(cluster: ChangeInputs) -> tuple[dict[str, KubeNode],
     except OxideError:
         outages.is_kubernetes_silent = True
         return None
-    endpoints = (
-        endpoint for endpoint in cluster.control_planes if is_known(endpoint.public_address)
-    )
+    endpoints = (endpoint for endpoint in cluster.control_planes if is_known(endpoint.address))
     return nodes, {
         endpoint.name
         for endpoint in endpoints
-        if api.not_ready_reason(server_url(endpoint.public_address))
+        if api.not_ready_reason(server_url(endpoint.address))
     }
 
 

@@ -72,7 +72,10 @@ class Pool:
         for module in (cluster_access, pending_pods):
             monkeypatch.setattr(module, "Talosctl", lambda _: self.fake)
         monkeypatch.setattr(autoscaled_pool, "KubernetesApi", lambda *_, **__: self.fake)
-        hetzner = SimpleNamespace(servers=SimpleNamespace(get_all=self._list_servers))
+        hetzner = SimpleNamespace(
+            servers=SimpleNamespace(get_all=self._list_servers),
+            firewalls=SimpleNamespace(get_all=lambda **_: []),
+        )
         monkeypatch.setattr(hetzner_api, "client", lambda *_: hetzner)
         monkeypatch.setattr(pool_nodes, "remove_server", self._remove)
 

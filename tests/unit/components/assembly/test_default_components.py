@@ -95,7 +95,9 @@ def test_a_component_that_is_not_passed_creates_no_cluster_with_the_default(kind
 
     (line,), created = program_failure(program)
 
-    assert line.startswith(f"{kind.__name__.removeprefix('Own')} forgotten is not part of a complete cluster")
+    assert line.startswith(
+        f"{kind.__name__.removeprefix('Own')} forgotten is not part of a complete cluster"
+    )
     assert created == []
 
 
