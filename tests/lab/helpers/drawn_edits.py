@@ -50,6 +50,7 @@ class Design:
     canary: list[str] = field(default_factory=list)
     is_paused: bool = False
     max_unavailable: int = 1
+    access: str = "public"
     pools: dict[str, Pool] = field(default_factory=lambda: {"worker": Pool(count=2)})
     pool_names: int = field(default=0, compare=False)
     large_disks: set[str] = field(default_factory=set, compare=False)
@@ -120,6 +121,11 @@ def rollout(design: Design, random: Random) -> str:
     return f"canary {design.canary}, pause {design.is_paused}, {design.max_unavailable} at once"
 
 
+def access(design: Design, random: Random) -> str:
+    design.access = _other(("public", "private"), design.access, random)
+    return f"{design.access} access"
+
+
 def pool_count(design: Design, random: Random) -> str:
     name, pool = _any_pool(design, random)
     pool.count = _other(range(4), pool.count, random)
@@ -182,6 +188,7 @@ EDITS: dict[Edit, int] = {
     extension: 1,
     patch: 2,
     rollout: 1,
+    access: 3,
     pool_count: 3,
     pool_without: 2,
     pool_generation: 2,

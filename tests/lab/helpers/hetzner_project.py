@@ -4,6 +4,7 @@ from contextlib import suppress
 from typing import Any
 
 from hcloud import APIException, Client
+from hcloud.firewalls import BoundFirewall
 from hcloud.servers import BoundServer
 
 
@@ -33,6 +34,8 @@ def purge_project(cloud: Client) -> bool:
             if getattr(resource, "protection", None) and resource.protection["delete"]:
                 rebuild = {"rebuild": False} if isinstance(resource, BoundServer) else {}
                 resource.change_protection(delete=False, **rebuild).wait_until_finished()
+            if isinstance(resource, BoundFirewall) and resource.applied_to:
+                resource.remove_from_resources(resource.applied_to)
             resource.delete()
     # A deleted server is not listed, but releases its IP address only when it has stopped.
     running = cloud.servers.actions.get_all(status=["running"])

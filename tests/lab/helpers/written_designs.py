@@ -68,6 +68,7 @@ def _composed(design: Design) -> str:
             "server_type": design.server_type,
             "kubernetes_version": design.kubernetes_version,
             "deletion_protection": False,
+            "api_access": design.access,
             "cluster_config_patches": design.patches["all"],
             "config_patches": design.patches["controlPlanes"],
             "worker_config_patches": design.patches["workers"],
@@ -85,6 +86,7 @@ def _settings(design: Design) -> dict:
     workers = design.pools["worker"]
     return {
         "adminCidrs": ["127.0.0.0/8"],
+        "api": {"access": design.access},
         "deletionProtection": False,
         "cilium": {"chart": "./lab/charts/cilium"},
         "controlPlanes": design.control_planes,

@@ -16,6 +16,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import ServerCreatePublicNetwork
 
 from lab.instance import Lab
+from oxide_components.common.facts.versions import DEFAULT_TALOS_VERSION
 from tests.lab.helpers.addons import enable_addons
 from tests.lab.helpers.availability import APPLICATION, deployment
 from tests.lab.helpers.examples import CHARTS
@@ -141,7 +142,9 @@ def by_talosctl(lab: Lab, directory: Path) -> OldCluster:
         f"--config-patch-control-plane={NAMESPACE_PATCH}",
     )
     cluster.run("talosctl", "config", "endpoint", address)
-    (image, *_) = cloud.images.get_all(label_selector="os=talos", architecture="x86")
+    (image, *_) = cloud.images.get_all(
+        label_selector=f"os=talos,version={DEFAULT_TALOS_VERSION}", architecture="x86"
+    )
     for role in ("controlplane", "worker"):
         cloud.servers.create(
             name=f"other-{role}",

@@ -10,6 +10,7 @@ from random import Random
 
 import pytest
 
+from lab import vpn
 from tests.lab.helpers.drawn_edits import Design, drawn_updates
 from tests.lab.helpers.plan_comparison import update_as_planned
 from tests.lab.helpers.stacks import TRACEBACK, Stack
@@ -29,6 +30,7 @@ def test_the_update_does_what_the_plan_has_announced(
 ) -> None:
     stack = new_stack(f"drawn-{form}-{seed % 100}")
     request.addfinalizer(stack.discard)
+    request.addfinalizer(lambda: vpn.disconnect(stack.lab))
     first = Design(is_composed=form == "composed")
     random = Random(f"{form} {seed}")  # noqa: S311
     drawn = islice(drawn_updates(first, random), UPDATES)
@@ -38,6 +40,7 @@ def test_the_update_does_what_the_plan_has_announced(
         print(f"{stack.name}: {'; '.join(edits)}", flush=True)
         write_design(stack, design)
         found = update_as_planned(stack)
+        vpn.connect(stack.lab, stack.name)
         print("".join(f"  {text}\n" for text in found), end="", flush=True)
         differences += [(edits, text) for text in found]
 
