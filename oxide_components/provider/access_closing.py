@@ -1,7 +1,6 @@
 """The `AccessClosing` resource, which closes the public API ports once the private ones work."""
 
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.common.process.progress import log_info, log_warning, wait_until
@@ -17,6 +16,7 @@ lazy from oxide_components.cluster.hetzner.interim_firewall import (
     is_interim,
     open_firewalls,
     remove_interim_firewall,
+    seen_open_firewalls,
 )
 lazy from oxide_components.cluster.hetzner.ownership import stack_label_in
 lazy from oxide_components.cluster.hetzner.project import Project
@@ -90,10 +90,7 @@ def _report(project: Project, props: AccessClosingProps) -> None:
 
 
 def _is_open(props: AccessClosingProps) -> bool:
-    with suppress(OxideError):
-        project = Project.for_preview(props.run, props.cluster_name)
-        return is_known(props.cluster_name) and bool(open_firewalls(project))
-    return False
+    return is_known(props.cluster_name) and bool(seen_open_firewalls(props.run, props.cluster_name))
 
 
 def _await_private_way(project: Project, props: AccessClosingProps) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from oxide_components.common.facts.image_factory import VIRTUAL_EXTENSIONS
 from oxide_components.common.facts.nodes import Endpoint
-from oxide_components.common.facts.versions import LIVE_ETCD_TALOS, parse_talos
+from oxide_components.common.facts.versions import has_etcd_controllers
 from oxide_components.common.formats import go_yaml
 from oxide_components.common.formats.paths import value_at
 from oxide_components.common.process.progress import stop_if_interrupted
@@ -74,16 +74,6 @@ class Service:
 
     def __str__(self) -> str:
         return f"{self.state}: {self.event}" if self.event else self.state
-
-
-def has_etcd_controllers(talos_version: str | None) -> bool:
-    """
-    Return whether this Talos runs etcd through controllers.
-
-    They retry a failed pull of its image, and let an interrupted learner join from scratch.
-    """
-    version = parse_talos(talos_version or "")
-    return version is not None and version.series >= LIVE_ETCD_TALOS
 
 
 def etcd_query(etcd: Service | None) -> str:

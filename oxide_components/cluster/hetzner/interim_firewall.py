@@ -6,6 +6,7 @@ administrators' rules, outside the state, lets the public way close last.
 """
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from hcloud.firewalls import BoundFirewall, FirewallRule
 
@@ -14,6 +15,7 @@ from oxide_components.common.facts import naming
 from oxide_components.common.facts.firewall_rules import FOR_APIS
 from oxide_components.common.facts.hetzner_limits import MAX_FIREWALLS_PER_SERVER
 from oxide_components.common.process.progress import comes_true
+from oxide_components.engine.run import Run
 from oxide_components.errors import OxideError
 
 from . import outside_firewalls
@@ -25,6 +27,13 @@ def open_firewalls(project: Project) -> list[BoundFirewall]:
     """Return the interim firewall, and the others that open the APIs to administrators."""
     firewalls = (firewall for _, firewall in project.own("firewall"))
     return [firewall for firewall in firewalls if is_interim(firewall) or _api_rules(firewall)]
+
+
+def seen_open_firewalls(run: Run, cluster: str) -> list[BoundFirewall]:
+    """Like `open_firewalls`, for a check or a diff: quick, and empty if Hetzner is silent."""
+    with suppress(OxideError):
+        return open_firewalls(Project.for_preview(run, cluster))
+    return []
 
 
 def is_interim(firewall: BoundFirewall) -> bool:

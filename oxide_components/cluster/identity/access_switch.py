@@ -5,16 +5,14 @@ Checks and announces a change of `api.access`, before an update changes anything
 """
 
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Final
 
-from hcloud.firewalls import BoundFirewall
 from hcloud.servers import BoundServer
 
 from oxide_components.clients.kubernetes.api import proxy_for
 from oxide_components.clients.kubernetes.kubeconfig import server_url
 from oxide_components.clients.kubernetes.server_names import certificate_names
-from oxide_components.cluster.hetzner.interim_firewall import lacks_interim, open_firewalls
+from oxide_components.cluster.hetzner.interim_firewall import lacks_interim, seen_open_firewalls
 from oxide_components.cluster.hetzner.ownership import stack_label_in
 from oxide_components.cluster.hetzner.project import Project, endpoint_of
 from oxide_components.common.facts import naming
@@ -23,7 +21,7 @@ from oxide_components.common.facts.nodes import Endpoint
 from oxide_components.common.facts.ports import KUBERNETES_API_PORT, TALOS_API_PORT
 from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.engine.properties import is_known
-from oxide_components.errors import OxideError, listed
+from oxide_components.errors import listed
 from oxide_components.messages.config_commands import set_command
 
 from .props import IdentityProps
@@ -38,13 +36,7 @@ _STAY_PUBLIC: Final = set_command("api.access", "public")
 
 def is_open(cluster: IdentityProps) -> bool:
     """Return whether a firewall opens the APIs to administrators. False if Hetzner is silent."""
-    return bool(_open_firewalls(cluster))
-
-
-def _open_firewalls(cluster: IdentityProps) -> list[BoundFirewall]:
-    with suppress(OxideError):
-        return open_firewalls(Project.for_preview(cluster.run, cluster.cluster_name))
-    return []
+    return bool(seen_open_firewalls(cluster.run, cluster.cluster_name))
 
 
 def closing_refusal(olds: IdentityProps | None, news: IdentityProps) -> str | None:
@@ -54,7 +46,8 @@ def closing_refusal(olds: IdentityProps | None, news: IdentityProps) -> str | No
     project = Project.of(news.run, news.cluster_name)
     # An unfinished switch goes on unchecked: it may have to repair a control plane, and
     # `AccessClosing` checks again.
-    if olds and olds.has_private_access and not lacks_interim(_open_firewalls(news)):
+    was_private = olds is not None and olds.has_private_access
+    if was_private and not lacks_interim(seen_open_firewalls(news.run, news.cluster_name)):
         return None
     servers = project.control_planes() if olds else []
     if not servers:

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from oxide_components.cluster.machine_config.config_diff import reboot_keys
 from oxide_components.cluster.machine_config.volume_changes import waits_for_boot
-from oxide_components.common.facts.versions import LIVE_ETCD_TALOS, parse_talos
+from oxide_components.common.facts.versions import has_etcd_controllers
 
 _OF_THE_INSTALLER = "machine.install"
 
@@ -69,8 +69,7 @@ def changes_manifests(keys: Sequence[str]) -> bool:
 
 def keys_for_etcd_restart(keys: Sequence[str], talos_version: str | None) -> list[str]:
     """Return the keys for which a control plane with this Talos restarts etcd at once."""
-    version = parse_talos(talos_version or "")
-    if version is None or version.series < LIVE_ETCD_TALOS:
+    if not has_etcd_controllers(talos_version):
         return []
     return [key for key in keys if key.startswith(_OF_THE_ETCD_PROCESS)]
 

@@ -5,11 +5,12 @@ from contextlib import suppress
 from typing import Final
 
 from oxide_components.clients.talos.etcd import NO_SPACE, MemberStatus, Quorum
-from oxide_components.clients.talos.node_api import etcd_query, has_etcd_controllers
+from oxide_components.clients.talos.node_api import etcd_query
 from oxide_components.cluster.bootstrap.restore_request import ANOTHER_SNAPSHOT
 from oxide_components.cluster.machine_config.config_diff import documents_by_name
 from oxide_components.commands.survey.cluster import Survey
 from oxide_components.commands.survey.nodes import NodeReport
+from oxide_components.common.facts.versions import has_etcd_controllers
 from oxide_components.common.formats.paths import value_at
 from oxide_components.errors import listed
 

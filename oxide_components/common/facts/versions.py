@@ -350,6 +350,16 @@ def etcd_of(talos_version: str) -> Minor | None:
     return replace(etcd, minor=etcd.minor + max(version.minor - newest.minor, 1))
 
 
+def has_etcd_controllers(talos_version: str | None) -> bool:
+    """
+    Return whether this Talos runs etcd through controllers.
+
+    They retry a failed pull of its image, and let an interrupted learner join from scratch.
+    """
+    version = parse_talos(talos_version or "")
+    return version is not None and version.series >= LIVE_ETCD_TALOS
+
+
 def gateway_api_of(cilium: str) -> str:
     """
     Return the Gateway API version that a Cilium version implements. For an unknown Cilium version,

@@ -1,7 +1,5 @@
 """Removes expired temporary access, and the interim firewall of a reverted `api.access`."""
 
-from contextlib import suppress
-
 from oxide_components.clients.hetzner import api
 from oxide_components.cluster.access import ClusterAccess
 from oxide_components.cluster.hetzner.ownership import stack_label_in
@@ -12,8 +10,8 @@ from oxide_components.common.process.progress import log_info, log_warning
 from oxide_components.errors import OxideError
 lazy from oxide_components.cluster.hetzner.interim_firewall import (
     has_reopened,
-    open_firewalls,
     remove_interim_firewall,
+    seen_open_firewalls,
 )
 lazy from oxide_components.cluster.hetzner.temporary_access import Access, TemporaryFirewalls
 
@@ -30,9 +28,7 @@ def _has_second_firewall(cluster: ClusterAccess) -> bool:
 def _has_needless_interim(cluster: ClusterAccess) -> bool:
     if has_private_access(cluster.control_planes) or not _has_second_firewall(cluster):
         return False
-    with suppress(OxideError):
-        return has_reopened(open_firewalls(Project.for_preview(cluster.run, cluster.cluster_name)))
-    return False
+    return has_reopened(seen_open_firewalls(cluster.run, cluster.cluster_name))
 
 
 def expired_access(cluster: ClusterAccess) -> list[Access]:
